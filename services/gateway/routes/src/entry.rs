@@ -37,6 +37,7 @@ use crate::{
 pub const OWNERS_PREFIX: &str = "forestay-gateway-hosts-";
 pub const ACCESS_LOG: &str = "forestay.dev/access-log";
 pub const TRUSTED_PROXIES: &str = "forestay.dev/trusted-proxies";
+const EXTERNAL_PORTS: &str = "forestay.dev/external-ports";
 
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
@@ -69,6 +70,8 @@ pub enum Content {
     Class {
         is_ours: bool,
         has_parameters: bool,
+        /// Maps ports of listeners to the ports that clients connect to.
+        external_ports: BTreeMap<u16, u16>,
     },
     Gateway(Box<Gateway>),
     ListenerSet(Box<spec::ListenerSet>),
@@ -124,6 +127,12 @@ struct Parts {
     status: Option<Box<RawValue>>,
 }
 
+/// Parses `EXTERNAL:LISTENER`, and returns the listener's port first.
+fn port_pair(text: &str) -> Option<(u16, u16)> {
+    let (external, listener) = text.trim().split_once(':')?;
+    listener.parse().ok().zip(external.parse::<u16>().ok().filter(|port| *port != 0))
+}
+
 impl Entry {
     pub fn decode(key: &Key, mut meta: ObjectMeta, object: &Object) -> Result<Self, DecodeError> {
         let (raw, mut status) = (&object.raw[..], String::new());
@@ -135,11 +144,22 @@ impl Entry {
                 Content::Class {
                     is_ours: class.controller_name == CONTROLLER,
                     has_parameters: class.parameters_ref.is_some(),
+                    external_ports: meta
+                        .annotations
+                        .get(EXTERNAL_PORTS)
+                        .into_iter()
+                        .flat_map(|pairs| pairs.split(','))
+                        .filter_map(port_pair)
+                        .collect(),
                 }
             }
             Kind::IngressClass => {
                 let class = IngressClass::decode(raw)?.spec.unwrap_or_default();
-                Content::Class { is_ours: class.controller == CONTROLLER, has_parameters: class.parameters.is_some() }
+                Content::Class {
+                    is_ours: class.controller == CONTROLLER,
+                    has_parameters: class.parameters.is_some(),
+                    external_ports: BTreeMap::new(),
+                }
             }
             Kind::Gateway => Content::Gateway(Box::new(Gateway {
                 spec: custom(raw, &mut status)?,

@@ -139,10 +139,18 @@ impl Snapshot {
         })
     }
 
+    /// The port at which clients reach a listener of the shared Gateway.
+    pub(crate) fn external_port(&self, port: u16) -> u16 {
+        match self.content(&Key::new(Kind::GatewayClass, "", CLASS)) {
+            Some(Content::Class { external_ports, .. }) => external_ports.get(&port).copied().unwrap_or(port),
+            _ => port,
+        }
+    }
+
     /// If this controller implements the class, returns whether it has parameters.
     pub(crate) fn own_class(&self, kind: Kind, name: &str) -> Option<bool> {
         match self.content(&Key::new(kind, "", name)) {
-            Some(Content::Class { is_ours, has_parameters }) => is_ours.then_some(*has_parameters),
+            Some(Content::Class { is_ours, has_parameters, .. }) => is_ours.then_some(*has_parameters),
             // The built-in class is about to be created again, and its traffic must not stop meanwhile.
             _ => (name == CLASS).then_some(false),
         }

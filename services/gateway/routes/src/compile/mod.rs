@@ -179,7 +179,7 @@ fn request_shared_gateway(
 fn classes(snapshot: &Snapshot, desired: &mut BTreeMap<Key, Desired>) {
     desired.extend([Kind::GatewayClass, Kind::IngressClass].map(|kind| (Key::new(kind, "", CLASS), Desired::BuiltIn)));
     for (key, entry) in snapshot.all(Kind::GatewayClass) {
-        let Content::Class { is_ours: true, has_parameters } = entry.content else { continue };
+        let Content::Class { is_ours: true, has_parameters, .. } = entry.content else { continue };
         let problem =
             has_parameters.then(|| Problem::new("InvalidParameters", "parametersRef is not supported; remove it"));
         let features: Value = FEATURES.iter().map(|name| json!({"name": name})).collect();

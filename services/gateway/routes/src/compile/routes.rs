@@ -160,6 +160,7 @@ impl<'a> Candidate<'a> {
                 .clone()
                 .find(|listener| listener.protocol() == protocol)
                 .and_then(|listener| listener.port.try_into().ok())
+                .map(|port: u16| gateway.resolver.snapshot.external_port(port))
         };
         (report.http_port, report.https_port) = (port(table::Protocol::Http), port(table::Protocol::Https));
         if self.route.redirects_to_https && !compiled.rules.is_empty() {

@@ -73,13 +73,13 @@ impl<'a> Shared<'a> {
         let template = Report {
             programmed: reachability.problem.is_none(),
             addresses: reachability.addresses.clone(),
-            http_port: port(Protocol::Http),
-            https_port: port(Protocol::Https),
+            http_port: port(Protocol::Http).map(|port| resolver.snapshot.external_port(port)),
+            https_port: port(Protocol::Https).map(|port| resolver.snapshot.external_port(port)),
             errors,
             warnings,
             ..Report::default()
         };
-        let http_port = template.http_port.filter(|_| template.programmed);
+        let http_port = port(Protocol::Http).filter(|_| template.programmed);
         let addresses =
             template.addresses.iter().filter_map(|address| Some(SocketAddr::new(address.parse().ok()?, http_port?)));
         Self {

@@ -209,6 +209,14 @@ fn tls_section_selects_the_secret_and_redirects() {
 }
 
 #[test]
+fn redirects_use_the_external_port() {
+    let mut cluster = served("/", "force-ssl-redirect: 'true'");
+    let class = "metadata: {annotations: {forestay.dev/external-ports: '8080:80, 8443:443'}}, spec: {controllerName: forestay.dev/gateway}";
+    cluster.apply(Kind::GatewayClass, "forestay", class);
+    assert_eq!(cluster.rules("a/i")[0].policy.as_ref().unwrap().https_redirect_port, 8443);
+}
+
+#[test]
 fn passthrough_gets_a_listener_and_no_certificate() {
     let cluster = served("/", "ssl-passthrough: 'true'");
     assert_eq!(cluster.table().listeners["passthrough/shop.test"].protocol(), Protocol::TlsPassthrough);

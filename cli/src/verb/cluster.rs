@@ -1,12 +1,16 @@
 //! `stay cluster`: local clusters in Docker containers.
 
+mod config_file;
 mod context;
 mod engine;
+mod extras;
+mod logs;
 mod plan;
 mod startup;
 
 use std::{
-    net::{Ipv4Addr, TcpListener},
+    net::{IpAddr, Ipv4Addr, TcpListener},
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -16,16 +20,19 @@ use serde_json::Value;
 
 use super::config::Files;
 use crate::{
-    duration,
+    docker, duration, manifest,
     output::{Streams, columns},
     session::Session,
 };
+use config_file::ConfigFile;
 use engine::Engine;
-use plan::{API_PORT, HTTP_PORT, HTTPS_PORT, Role, Topology, qualified};
+use extras::{Extras, PortMapping};
+use plan::{API_PORT, HTTP_PORT, HTTPS_PORT, MASTERS_MAX, NODES_MAX, Role, Topology, qualified};
 use startup::Startup;
 
 /// Leaves room for the prefix and suffix of a host name.
 const NAME_LENGTH_MAX: usize = 40;
+const DEFAULT_NAME: &str = "local";
 
 /// Manage local clusters in Docker containers. Example: `stay cluster create`
 #[derive(Debug, clap::Args)]
@@ -37,7 +44,7 @@ pub struct Cluster {
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// Create a cluster and make it the current context of your kubeconfig
-    Create(CreateCluster),
+    Create(Box<CreateCluster>),
     /// List the clusters and their published ports
     #[command(visible_alias = "ls")]
     List,
@@ -47,12 +54,20 @@ enum Action {
     Start(StartCluster),
     /// Delete a cluster with all its data, including its volumes and backups
     Delete(ClusterName),
+    /// Export the logs of a cluster's machines and pods
+    Logs {
+        #[command(flatten)]
+        target: ClusterName,
+        /// Directory to write to [default: forestay-NAME-logs]
+        #[arg(long, value_name = "DIR")]
+        to: Option<PathBuf>,
+    },
 }
 
 #[derive(Debug, clap::Args)]
 struct ClusterName {
     /// Name of the cluster
-    #[arg(default_value = "local", value_parser = parse_name)]
+    #[arg(default_value = DEFAULT_NAME, value_parser = parse_name)]
     name: String,
 }
 
@@ -70,23 +85,41 @@ struct CreateCluster {
     #[command(flatten)]
     start: StartCluster,
     /// Number of masters. With one master and no --nodes, one container runs everything
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=i64::from(MASTERS_MAX)))]
     masters: u8,
     /// Number of nodes, each in its own container [default: 1]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u8>,
     /// Image to run; it must already be in Docker
     #[arg(long, default_value = concat!("forestay-cluster:", env!("CARGO_PKG_VERSION")))]
     image: String,
-    /// Loopback port for the first master's API; 0 picks a free port
+    /// Host port for the first master's API; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     api_port: u16,
-    /// Loopback port for the gateway's HTTP listener; 0 picks a free port
+    /// Host port for the gateway's HTTP listener; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = HTTP_PORT)]
     http_port: u16,
-    /// Loopback port for the gateway's HTTPS listener; 0 picks a free port
+    /// Host port for the gateway's HTTPS listener; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = HTTPS_PORT)]
     https_port: u16,
+    /// Address of the Docker host on which ports are published [default: 127.0.0.1]
+    #[arg(long, value_name = "ADDRESS")]
+    listen_address: Option<IpAddr>,
+    /// Publish another port of the first node, such as 8080:30080 or 0.0.0.0:5353:30053/udp; can be repeated
+    #[arg(short, long, value_name = "HOST_PORT:PORT", value_parser = extras::parse_port)]
+    publish: Vec<PortMapping>,
+    /// Mount a path of the Docker host on every machine; append :ro to make it read-only; can be repeated
+    #[arg(long, value_name = "HOST_PATH:PATH", value_parser = extras::parse_volume)]
+    volume: Vec<String>,
+    /// Set an environment variable on every machine; can be repeated. Proxy variables are inherited
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = extras::parse_env)]
+    env: Vec<String>,
+    /// MTU of the cluster's Docker network [default: that of Docker's default network]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u16).range(576..))]
+    mtu: Option<u16>,
+    /// Configuration file in kind's format; use - for standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["masters", "nodes"])]
+    config: Option<PathBuf>,
     /// Flags for `forestay` on every machine, such as --registry-mirror
     #[arg(last = true, value_name = "FLAG")]
     flags: Vec<String>,
@@ -110,7 +143,7 @@ impl Cluster {
         );
         let engine = Engine::connect().await?;
         match self.action {
-            Action::Create(create) => create.run(&engine, session, streams).await,
+            Action::Create(create) => Box::pin(create.run(&engine, session, streams)).await,
             Action::List => Ok(columns::print(streams.out, &rows(&engine.clusters().await?))?),
             Action::Stop(ClusterName { name }) => {
                 let machines = engine.cluster(&name).await?.machines;
@@ -123,10 +156,17 @@ impl Cluster {
                 Ok(writeln!(streams.out, "Cluster {name:?} is stopped.")?)
             }
             Action::Start(StartCluster { target, timeout }) => {
+                let is_incomplete = engine.is_incomplete(&target.name).await;
+                ensure!(!is_incomplete, "cluster {:?} is partly created or deleted: create it again", target.name);
                 let cluster = engine.cluster(&target.name).await?;
                 let kubeconfig = Startup { engine: &engine, cluster: &cluster, timeout }.resume().await?;
                 select(&cluster, &kubeconfig, session)?;
                 print_ready(&cluster, streams)
+            }
+            Action::Logs { target, to } => {
+                let directory = to.unwrap_or_else(|| format!("{}-logs", qualified(&target.name)).into());
+                logs::export(&engine, &engine.cluster(&target.name).await?, &directory, session).await?;
+                Ok(writeln!(streams.out, "Exported the logs to {}.", directory.display())?)
             }
             Action::Delete(ClusterName { name }) => delete(&engine, &name, session, streams).await,
         }
@@ -134,8 +174,18 @@ impl Cluster {
 }
 
 impl CreateCluster {
-    async fn run(self, engine: &Engine, session: &Session, streams: &mut Streams<'_>) -> Result<()> {
-        let cluster = self.topology()?;
+    async fn run(&self, engine: &Engine, session: &Session, streams: &mut Streams<'_>) -> Result<()> {
+        let mut env = self.env.clone();
+        for name in extras::inherit_proxies(&mut env, |name| std::env::var(name).ok()) {
+            session.warn(format!(
+                "{name} is ignored, because containers cannot reach a proxy on loopback: pass --env {name}=URL"
+            ));
+        }
+        let (cluster, extras) = self.plan(&env)?;
+        ensure!(
+            docker::remote_host().is_none() || cluster.first().address.is_some(),
+            "Docker runs on another host, whose loopback ports are unreachable: pass --listen-address 0.0.0.0 to publish the cluster on that host's network"
+        );
         let (name, context) = (&cluster.name, qualified(&cluster.name));
         let files = Files::read_own(session.connection())?;
         let is_remote = |entry: &Value| entry["name"] == context.as_str() && !context::is_local(entry);
@@ -144,11 +194,15 @@ impl CreateCluster {
             "your kubeconfig already has a remote cluster named {context:?}: choose another name"
         );
         engine.check_image(&self.image).await?;
-        engine.reserve(&cluster).await?;
+        let _lock = engine.reserve(&cluster).await?;
         let startup = Startup { engine, cluster: &cluster, timeout: self.start.timeout };
         let created = async {
             writeln!(streams.err, "Creating cluster {name:?}...")?;
-            select(&cluster, &startup.create(&self.image, &self.flags).await?, session)
+            engine.create_network(name, self.mtu).await?;
+            let kubeconfig = startup.create(&self.image, &extras).await?;
+            // A cluster that the user can reach may hold data, and must never count as incomplete.
+            engine.remove_marker(name).await?;
+            select(&cluster, &kubeconfig, session)
         };
         let outcome = tokio::select! {
             outcome = created => outcome,
@@ -164,28 +218,63 @@ impl CreateCluster {
     }
 
     /// Free ports are chosen here, because Docker would choose different ones at every start.
-    fn topology(&self) -> Result<Topology> {
-        let mut ports = vec![self.http_port, self.https_port, self.api_port];
-        ports.resize(2 + usize::from(self.masters), 0);
+    fn plan(&self, env: &[String]) -> Result<(Topology, Vec<Extras>)> {
+        let file = match &self.config {
+            Some(path) => read_config(path).with_context(|| format!("cannot use --config {}", path.display()))?,
+            None => ConfigFile::of_size(self.masters, self.nodes),
+        };
+        let name = match (&file.name, self.start.target.name.as_str()) {
+            (Some(name), DEFAULT_NAME) => parse_name(name).context("invalid name in --config")?,
+            (_, name) => name.to_owned(),
+        };
+        let ((masters, nodes), mut extras) = (file.size(), file.extras()?);
+        for machine in &mut extras {
+            machine.binds.extend_from_slice(&self.volume);
+            machine.env.extend_from_slice(env);
+            machine.flags.extend_from_slice(&self.flags);
+        }
+        let first_node = extras.len() - usize::from(nodes.unwrap_or(1));
+        extras[first_node].ports.extend_from_slice(&self.publish);
+        let api_port = if self.api_port == 0 { file.networking.api_server_port } else { self.api_port };
+        let mut ports = vec![self.http_port, self.https_port, api_port];
+        ports.resize(2 + usize::from(masters), 0);
         let mut reserved = Vec::new();
-        for port in ports.iter_mut().filter(|port| **port == 0) {
+        let others = extras.iter_mut().flat_map(|machine| &mut machine.ports).map(|mapping| &mut mapping.host_port);
+        for port in ports.iter_mut().chain(others).filter(|port| **port == 0) {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("cannot find a free port")?;
             *port = listener.local_addr()?.port();
             reserved.push(listener);
         }
-        let gateway = [(HTTP_PORT, ports[0]), (HTTPS_PORT, ports[1])];
-        Ok(Topology::new(&self.start.target.name, &ports[2..], self.nodes, &gateway))
+        let mut gateway = [(HTTP_PORT, ports[0]), (HTTPS_PORT, ports[1])];
+        for (port, host_port) in &mut gateway {
+            if let Some(mapping) = extras[first_node].ports.iter().find(|one| one.target == format!("{port}/tcp")) {
+                ensure!(host_port == port, "port {port} has a port mapping: omit --http-port or --https-port");
+                *host_port = mapping.host_port;
+            }
+        }
+        let mut cluster = Topology::new(&name, &ports[2..], nodes, &gateway);
+        for machine in &mut cluster.machines {
+            machine.address = self.listen_address.or(file.networking.api_server_address);
+        }
+        Ok((cluster, extras))
     }
 }
 
+fn read_config(path: &Path) -> Result<ConfigFile> {
+    ConfigFile::parse(&user_files::text::decode(&manifest::content(path)?)?, &path.to_string_lossy())
+}
+
 async fn delete(engine: &Engine, name: &str, session: &Session, streams: &mut Streams<'_>) -> Result<()> {
-    let (files, context) = (Files::read_own(session.connection())?, qualified(name));
-    if !engine.delete(name).await.with_context(|| format!("cannot delete cluster {name:?} completely"))? {
+    if !engine.exists(name).await? {
         return Ok(writeln!(streams.out, "Cluster {name:?} does not exist.")?);
     }
-    if files.entries("clusters").iter().any(|entry| entry["name"] == context.as_str() && context::is_local(entry)) {
-        Files::read_own(session.connection())?.change(Some(&context), |file| context::remove(file, &context))?;
-    }
+    // The context is removed first, because a repeated command could not tell it from that of another daemon's cluster.
+    let (files, context) = (Files::read_own(session.connection())?, qualified(name));
+    let is_listed =
+        files.entries("clusters").iter().any(|entry| entry["name"] == context.as_str() && context::is_local(entry));
+    let removed = if is_listed { files.change(Some(&context), |file| context::remove(file, &context)) } else { Ok(()) };
+    engine.delete(name).await.with_context(|| format!("cannot delete cluster {name:?} completely"))?;
+    removed?;
     Ok(writeln!(streams.out, "Cluster {name:?} is deleted.")?)
 }
 
@@ -202,10 +291,8 @@ fn ports(cluster: &Topology, port: u16) -> String {
 fn print_ready(cluster: &Topology, streams: &mut Streams<'_>) -> Result<()> {
     let (name, http, https) = (&cluster.name, ports(cluster, HTTP_PORT), ports(cluster, HTTPS_PORT));
     writeln!(streams.out, "Cluster {name:?} is ready. The current context is now {:?}.", qualified(name))?;
-    Ok(writeln!(
-        streams.out,
-        "The cluster's gateway is published on 127.0.0.1, ports {http} (HTTP) and {https} (HTTPS)."
-    )?)
+    let host = cluster.host(docker::remote_host());
+    Ok(writeln!(streams.out, "The cluster's gateway is published on {host}, ports {http} (HTTP) and {https} (HTTPS).")?)
 }
 
 fn rows(clusters: &[Topology]) -> Vec<Vec<String>> {

@@ -7,19 +7,21 @@ use serde_json::{Value, json};
 
 use super::plan::{API_PORT, Topology, qualified};
 
+/// Marks an entry that `stay cluster` wrote for a host other than 127.0.0.1.
+const DOCKER_EXTENSION: &str = "forestay.dev/docker-cluster";
 const LISTS: [&str; 3] = ["clusters", "users", "contexts"];
 
 /// Builds a kubeconfig for the published ports. Only certificates and the key are taken from the master's file, so that
 /// a container cannot make the user's tools run a command.
-pub fn kubeconfig(cluster: &Topology, from_master: &str) -> Result<Value> {
+pub fn kubeconfig(cluster: &Topology, host: &str, from_master: &str) -> Result<Value> {
     let documents = yaml::parse(from_master, "the master's kubeconfig")?;
     let field = |path: &str| {
         let text = documents.first().and_then(|document| document.value.pointer(path)?.as_str());
         text.with_context(|| format!("the master's kubeconfig has no {path}"))
     };
     let name = qualified(&cluster.name);
-    let servers: Vec<String> = cluster.published(API_PORT).map(|port| format!("https://127.0.0.1:{port}")).collect();
-    Ok(json!({
+    let servers: Vec<String> = cluster.published(API_PORT).map(|port| format!("https://{host}:{port}")).collect();
+    let mut config = json!({
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{"name": name, "cluster": {
@@ -33,7 +35,16 @@ pub fn kubeconfig(cluster: &Topology, from_master: &str) -> Result<Value> {
         }}],
         "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
         "current-context": name,
-    }))
+    });
+    if host != "127.0.0.1" {
+        let settings = &mut config["clusters"][0]["cluster"];
+        // The masters' certificates do not have the Docker host's name.
+        settings["tls-server-name"] = "kubernetes".into();
+        if let Some(extensions) = settings["extensions"].as_array_mut() {
+            extensions.push(json!({"name": DOCKER_EXTENSION, "extension": {}}));
+        }
+    }
+    Ok(config)
 }
 
 /// Adds or replaces the entries of [`kubeconfig`], and selects its context. An existing context keeps its namespace.
@@ -54,6 +65,7 @@ pub fn merge(file: &mut Value, added: &Value) {
 /// Whether an entry of `clusters` could have been written by [`kubeconfig`].
 pub fn is_local(entry: &Value) -> bool {
     entry["cluster"]["server"].as_str().is_some_and(|server| server.starts_with("https://127.0.0.1:"))
+        || entry["cluster"]["extensions"].as_array().into_iter().flatten().any(|one| one["name"] == DOCKER_EXTENSION)
 }
 
 pub fn remove(file: &mut Value, name: &str) {
@@ -76,7 +88,14 @@ mod tests {
             "clusters: [{{cluster: {{certificate-authority-data: ca}}}}]\n\
              users: [{{user: {{client-certificate-data: c, client-key-data: {key}, exec: {{command: sh}}}}}}]"
         );
-        kubeconfig(&Topology::new("a", &[1], None, &[]), &text).unwrap()
+        kubeconfig(&Topology::new("a", &[1], None, &[]), "docker", &text).unwrap()
+    }
+
+    #[test]
+    fn a_cluster_on_a_remote_daemon_is_recognized() {
+        let entry = &added("k")["clusters"][0];
+        assert_eq!(entry["cluster"]["server"], "https://docker:1");
+        assert!(is_local(entry) && !is_local(&json!({"cluster": {"server": "https://docker:1"}})));
     }
 
     #[test]

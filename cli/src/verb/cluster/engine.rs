@@ -1,6 +1,6 @@
 //! The Docker calls behind `stay cluster`.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, fs::File, io::ErrorKind, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bollard::{
@@ -8,16 +8,23 @@ use bollard::{
     container::LogOutput,
     errors::Error,
     exec::StartExecResults,
-    models::{ContainerCreateBody, ExecConfig, NetworkCreateRequest},
+    models::{ContainerCreateBody, ExecConfig, NetworkCreateRequest, NetworkDisconnectRequest, VolumeCreateRequest},
     query_parameters::{
         CreateContainerOptions, InspectImageOptions, ListContainersOptions, ListNetworksOptions, ListVolumesOptions,
         LogsOptions, RemoveContainerOptions, RemoveVolumeOptions,
     },
 };
 use futures::{StreamExt as _, TryStreamExt as _};
+use tempfile::NamedTempFile;
 
 use super::plan::{self, CLUSTER_LABEL, Topology};
 use crate::docker::{self, is_not_found};
+
+const MTU_OPTION: &str = "com.docker.network.driver.mtu";
+/// On a cluster's marker. Its value is the path of a file that the creating process keeps locked.
+const LOCK_LABEL: &str = "dev.forestay.lock";
+const DELETE_RETRIES: u32 = 50;
+const DELETE_INTERVAL: Duration = Duration::from_millis(200);
 
 pub struct Engine(Docker);
 
@@ -31,6 +38,18 @@ struct Resources {
 
 fn with_label(label: &str) -> Option<HashMap<String, Vec<String>>> {
     Some([("label".to_owned(), vec![label.to_owned()])].into())
+}
+
+/// An empty volume that exists while the cluster is partly created or partly deleted.
+fn marker(cluster: &str) -> String {
+    format!("{}.incomplete", plan::qualified(cluster))
+}
+
+fn is_locked(path: &str) -> bool {
+    match File::open(path) {
+        Ok(file) => file.try_lock_shared().is_err(),
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    }
 }
 
 impl Engine {
@@ -77,27 +96,65 @@ impl Engine {
         }
     }
 
-    /// Reserves the cluster's name by creating its network. Afterward, everything with its label is the caller's.
-    pub async fn reserve(&self, cluster: &Topology) -> Result<()> {
-        let name = &cluster.name;
-        let taken =
-            || anyhow!("cluster {name:?} already exists: choose another name, or run `stay cluster delete {name}`");
-        if self.resources(name).await? != Resources::default() {
-            return Err(taken());
+    pub async fn exists(&self, cluster: &str) -> Result<bool> {
+        Ok(self.resources(cluster).await? != Resources::default())
+    }
+
+    pub async fn is_incomplete(&self, cluster: &str) -> bool {
+        self.0.inspect_volume(&marker(cluster)).await.is_ok()
+    }
+
+    /// Returns false if another process has created the marker.
+    async fn mark_incomplete(&self, cluster: &str, lock: &str) -> Result<bool> {
+        let mut labels = plan::labels(cluster);
+        labels.insert(LOCK_LABEL.to_owned(), lock.to_owned());
+        let request = VolumeCreateRequest { name: Some(marker(cluster)), labels: Some(labels), ..Default::default() };
+        Ok(self.0.create_volume(request).await?.labels.get(LOCK_LABEL).is_some_and(|stored| stored == lock))
+    }
+
+    pub async fn remove_marker(&self, cluster: &str) -> Result<()> {
+        match self.0.remove_volume(&marker(cluster), None::<RemoveVolumeOptions>).await {
+            Err(error) if !is_not_found(&error) => Err(error.into()),
+            _ => Ok(()),
         }
+    }
+
+    /// Deletes what an interrupted command left, and reserves the cluster's name while the caller keeps the returned file.
+    pub async fn reserve(&self, cluster: &Topology) -> Result<NamedTempFile> {
+        let name = &cluster.name;
+        let busy =
+            format!("another process is creating cluster {name:?}: wait for it, or run `stay cluster delete {name}`");
+        if let Ok(volume) = self.0.inspect_volume(&marker(name)).await {
+            ensure!(!volume.labels.get(LOCK_LABEL).is_some_and(|path| is_locked(path)), "{busy}");
+            self.delete(name).await?;
+        }
+        let exists = self.exists(name).await?;
+        ensure!(
+            !exists,
+            "cluster {name:?} already exists: choose another name, or run `stay cluster start {name}` or `stay cluster delete {name}`"
+        );
         for machine in &cluster.machines {
             let is_free = self.0.inspect_volume(&machine.name).await.is_err_and(|error| is_not_found(&error));
             ensure!(is_free, "the Docker volume {} already exists: choose another cluster name", machine.name);
         }
-        let labels = Some(plan::labels(name));
-        let request = NetworkCreateRequest { name: plan::qualified(name), labels, ..Default::default() };
-        let network = self.0.create_network(request).await.context("cannot create the cluster's Docker network")?;
-        // Older Docker versions accept two networks with the same name.
-        if self.resources(name).await?.networks.len() > 1 {
-            self.0.remove_network(&network.id).await?;
-            return Err(taken());
-        }
-        Ok(())
+        let lock = NamedTempFile::with_prefix("stay-cluster-")?;
+        lock.as_file().lock()?;
+        let is_reserved = self.mark_incomplete(name, &lock.path().to_string_lossy()).await?;
+        ensure!(is_reserved, "{busy}");
+        Ok(lock)
+    }
+
+    /// Docker applies its `--mtu` only to the default network, so the value is copied from there.
+    pub async fn create_network(&self, cluster: &str, mtu: Option<u16>) -> Result<()> {
+        let default = self.0.inspect_network("bridge", None).await.ok();
+        let mtu = mtu.map(|mtu| mtu.to_string()).or_else(|| default?.options?.remove(MTU_OPTION));
+        let request = NetworkCreateRequest {
+            name: plan::qualified(cluster),
+            labels: Some(plan::labels(cluster)),
+            options: mtu.map(|mtu| HashMap::from([(MTU_OPTION.to_owned(), mtu)])),
+            ..Default::default()
+        };
+        self.0.create_network(request).await.map(drop).context("cannot create the cluster's Docker network")
     }
 
     /// Creates and starts a container.
@@ -112,7 +169,8 @@ impl Engine {
             self.remove_container(name).await?;
             outcome = attempt(plan::without_sys_resource(container)).await;
         }
-        let remedy = "choose a different port with --api-port, --http-port or --https-port (0 picks a free port)";
+        let remedy =
+            "choose a different port with --api-port, --http-port, --https-port or --publish (0 picks a free port)";
         outcome.map_err(|error| start_error(name, error, remedy))
     }
 
@@ -138,7 +196,12 @@ impl Engine {
     }
 
     pub async fn log_tail(&self, name: &str) -> String {
-        let options = LogsOptions { stdout: true, stderr: true, tail: "10".to_owned(), ..Default::default() };
+        self.log(name, "10").await
+    }
+
+    /// `tail` is a number of lines, or "all".
+    pub async fn log(&self, name: &str, tail: &str) -> String {
+        let options = LogsOptions { stdout: true, stderr: true, tail: tail.to_owned(), ..Default::default() };
         let lines = self.0.logs(name, Some(options));
         lines.map(|line| line.map_or_else(|error| error.to_string(), |line| line.to_string())).collect().await
     }
@@ -163,19 +226,48 @@ impl Engine {
         self.0.remove_container(name, Some(RemoveContainerOptions { force: true, v: true, ..Default::default() })).await
     }
 
-    /// Also deletes a partly created or partly deleted cluster. Returns whether anything existed.
-    pub async fn delete(&self, cluster: &str) -> Result<bool> {
+    /// Also deletes a partly created or partly deleted cluster.
+    pub async fn delete(&self, cluster: &str) -> Result<()> {
+        // Deletion must work on a full disk, too.
+        let _ = self.mark_incomplete(cluster, "").await;
+        let mut retries = 0..DELETE_RETRIES;
+        // Docker may still be processing a request of an interrupted command.
+        while let Err(error) = self.remove_resources(cluster).await {
+            let is_race = matches!(
+                error.downcast_ref::<Error>(),
+                Some(Error::DockerResponseServerError { status_code: 403 | 404 | 409, .. })
+            );
+            if !is_race || retries.next().is_none() {
+                return Err(error);
+            }
+            tokio::time::sleep(DELETE_INTERVAL).await;
+        }
+        self.remove_marker(cluster).await
+    }
+
+    async fn remove_resources(&self, cluster: &str) -> Result<()> {
         let found = self.resources(cluster).await?;
         for container in &found.containers {
             self.remove_container(container).await?;
         }
-        for volume in &found.volumes {
+        for volume in found.volumes.iter().filter(|volume| **volume != marker(cluster)) {
             self.0.remove_volume(volume, None::<RemoveVolumeOptions>).await?;
         }
         for network in &found.networks {
+            // Other containers, such as a registry, are kept. A stopped one could not start without its network.
+            let filters = Some(HashMap::from([("network".to_owned(), vec![plan::qualified(cluster)])]));
+            let attached = self
+                .0
+                .list_containers(Some(ListContainersOptions { all: true, filters, ..Default::default() }))
+                .await?;
+            for container in attached.into_iter().filter_map(|container| container.id) {
+                // A failure that matters makes the removal of the network fail.
+                let _ =
+                    self.0.disconnect_network(network, NetworkDisconnectRequest { container, force: Some(true) }).await;
+            }
             self.0.remove_network(network).await?;
         }
-        Ok(found != Resources::default())
+        Ok(())
     }
 }
 

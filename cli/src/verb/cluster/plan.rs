@@ -1,6 +1,9 @@
 //! The containers of a cluster, and how Docker's labels describe them. Pure.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::{IpAddr, Ipv4Addr},
+};
 
 use bollard::models::{
     ContainerCreateBody, ContainerSummary, ContainerSummaryStateEnum, HostConfig, Mount, MountType, MountVolumeOptions,
@@ -9,10 +12,14 @@ use bollard::models::{
 use process_runtime::ports_and_paths::DATA_DIR;
 use serde::{Deserialize, Serialize};
 
+use super::extras::{Extras, PortMapping};
+
 /// On a cluster's containers, volumes and network. Its value is the cluster's name.
 pub const CLUSTER_LABEL: &str = "dev.forestay.cluster";
 /// On a container. Its value is the [`Machine`] as JSON.
 const MACHINE_LABEL: &str = "dev.forestay.machine";
+pub const MASTERS_MAX: u8 = 5;
+pub const NODES_MAX: u8 = 100;
 pub const API_PORT: u16 = 6443;
 pub const HTTP_PORT: u16 = 80;
 pub const HTTPS_PORT: u16 = 443;
@@ -34,8 +41,11 @@ pub struct Machine {
     pub role: Role,
     /// The name of the container, the volume and the Node.
     pub name: String,
-    /// Maps ports of the container to loopback ports of the host.
+    /// Maps ports of the container to ports of the host.
     pub ports: BTreeMap<u16, u16>,
+    /// The host's address for these ports, if it is not 127.0.0.1.
+    #[serde(default)]
+    pub address: Option<IpAddr>,
     #[serde(skip)]
     pub is_running: bool,
 }
@@ -63,6 +73,7 @@ impl Topology {
             role,
             name: qualified(name) + &suffix,
             ports: api_port.map(|port| (API_PORT, port)).into_iter().collect(),
+            address: None,
             is_running: false,
         };
         let mut machines = Vec::new();
@@ -113,6 +124,16 @@ impl Topology {
         self.machines.iter().filter_map(move |machine| machine.ports.get(&port).copied())
     }
 
+    /// The host of the published ports, as in a URL. `daemon` is the host of a remote Docker daemon.
+    pub fn host(&self, daemon: Option<String>) -> String {
+        match self.first().address.filter(|address| !address.is_unspecified()) {
+            Some(IpAddr::V4(address)) => address.to_string(),
+            Some(IpAddr::V6(address)) => format!("[{address}]"),
+            None if daemon.is_none() && matches!(self.first().address, Some(IpAddr::V6(_))) => "[::1]".to_owned(),
+            None => daemon.unwrap_or_else(|| Ipv4Addr::LOCALHOST.to_string()),
+        }
+    }
+
     pub fn status(&self) -> String {
         match self.machines.iter().filter(|machine| machine.is_running).count() {
             0 => "Stopped".to_owned(),
@@ -128,7 +149,7 @@ impl Topology {
         machine: &Machine,
         image: &str,
         token: Option<&str>,
-        flags: &[String],
+        extras: &Extras,
     ) -> ContainerCreateBody {
         let first = self.first().name.as_str();
         let command: &[&str] = match machine.role {
@@ -142,11 +163,19 @@ impl Topology {
             let masters: Vec<&str> = self.masters().map(|master| master.name.as_str()).collect();
             env.push(format!("MASTER_HOSTS={}", masters.join(" ")));
         }
-        let bindings = machine.ports.iter().map(|(inner, outer)| {
-            let binding = PortBinding { host_ip: Some("127.0.0.1".to_owned()), host_port: Some(outer.to_string()) };
-            (format!("{inner}/tcp"), Some(vec![binding]))
+        env.extend(extras.env.iter().cloned());
+        let own = machine.ports.iter().map(|(port, &host_port)| PortMapping {
+            address: None,
+            host_port,
+            target: format!("{port}/tcp"),
         });
-        let bindings: HashMap<_, _> = bindings.collect();
+        let own = own.filter(|own| extras.ports.iter().all(|extra| extra.target != own.target));
+        let mut bindings: HashMap<String, Option<Vec<PortBinding>>> = HashMap::new();
+        for PortMapping { address, host_port, target } in own.chain(extras.ports.iter().cloned()) {
+            let address = address.or(machine.address).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+            let binding = PortBinding { host_ip: Some(address.to_string()), host_port: Some(host_port.to_string()) };
+            bindings.entry(target).or_default().get_or_insert_default().push(binding);
+        }
         let mut labels = labels(&self.name);
         let volume = Mount {
             typ: Some(MountType::VOLUME),
@@ -160,13 +189,16 @@ impl Topology {
         ContainerCreateBody {
             hostname: Some(machine.name.clone()),
             image: Some(image.to_owned()),
-            cmd: Some(command.iter().map(|&word| word.to_owned()).chain(flags.iter().cloned()).collect()),
+            cmd: Some(command.iter().map(|&word| word.to_owned()).chain(extras.flags.iter().cloned()).collect()),
             env: Some(env),
             labels: Some(labels),
             exposed_ports: Some(bindings.keys().cloned().collect()),
             stop_timeout: Some(STOP_SECONDS),
             host_config: Some(HostConfig {
                 privileged: Some(true),
+                // The daemon may add an init process by default, but the image's must be PID 1.
+                init: Some(false),
+                binds: Some(extras.binds.clone()),
                 network_mode: Some(qualified(&self.name)),
                 mounts: Some(vec![volume]),
                 port_bindings: Some(bindings),
@@ -204,7 +236,8 @@ mod tests {
             [Topology::new("a", &[1], None, &[(80, 8)]), Topology::new("b", &[2, 3, 4], Some(2), &[(80, 9)])];
         let mut containers = vec![ContainerSummary::default()];
         for cluster in &clusters {
-            let labels = cluster.machines.iter().map(|machine| cluster.container(machine, "i", None, &[]).labels);
+            let labels =
+                cluster.machines.iter().map(|machine| cluster.container(machine, "i", None, &Extras::default()).labels);
             containers.extend(labels.map(|labels| ContainerSummary { labels, ..Default::default() }));
         }
         containers.reverse();
@@ -218,7 +251,8 @@ mod tests {
     fn one_node_publishes_the_gateway_and_all_ports_are_on_loopback() {
         let cluster = Topology::new("a", &[2, 3], Some(2), &[(80, 9)]);
         let ports = cluster.machines.iter().flat_map(|machine| {
-            let bindings = cluster.container(machine, "i", None, &[]).host_config.unwrap().port_bindings.unwrap();
+            let bindings =
+                cluster.container(machine, "i", None, &Extras::default()).host_config.unwrap().port_bindings.unwrap();
             bindings.into_iter().map(move |(inner, outer)| {
                 let outer = outer.unwrap().remove(0);
                 format!("{} {}:{}:{inner}", machine.name, outer.host_ip.unwrap(), outer.host_port.unwrap())

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, bail, ensure};
+use objects::gateway;
 use process_runtime::ports_and_paths::DATA_DIR;
 use proto::{
     forestay::node::v1::ListImagesRequest,
@@ -16,10 +17,13 @@ use serde_json::Value;
 use super::{
     context,
     engine::Engine,
-    plan::{Machine, Role, Topology},
+    extras::Extras,
+    plan::{HTTP_PORT, HTTPS_PORT, Machine, Role, Topology},
 };
-use crate::{flags::Connection, session::Session};
+use crate::{docker, flags::Connection, session::Session};
 
+/// The annotation that the gateway reads from its GatewayClass.
+const EXTERNAL_PORTS: &str = "forestay.dev/external-ports";
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -32,15 +36,35 @@ pub struct Startup<'a> {
 
 impl Startup<'_> {
     /// Creates the containers, and returns the cluster's kubeconfig. Masters join one at a time.
-    pub async fn create(&self, image: &str, flags: &[String]) -> Result<Value> {
-        for machine in &self.cluster.machines {
+    pub async fn create(&self, image: &str, extras: &[Extras]) -> Result<Value> {
+        for (machine, extras) in self.cluster.machines.iter().zip(extras) {
             let token = if machine == self.cluster.first() { None } else { Some(self.token_for(machine).await?) };
-            self.engine.run(&machine.name, self.cluster.container(machine, image, token.as_deref(), flags)).await?;
+            self.engine.run(&machine.name, self.cluster.container(machine, image, token.as_deref(), extras)).await?;
             if machine.role == Role::Master {
                 self.wait_for_master(machine).await?;
             }
         }
-        self.wait_for_nodes().await
+        let kubeconfig = self.wait_for_nodes().await?;
+        self.prepare_gateway().await?;
+        Ok(kubeconfig)
+    }
+
+    /// Waits until routes can be created, and tells the gateway which ports belong in redirects and URLs.
+    async fn prepare_gateway(&self) -> Result<()> {
+        let first = self.cluster.first();
+        let settings = self.exec(first, &["forestay", "settings", "list"]).await?;
+        if !settings.lines().any(|line| line.starts_with("gateway ") && line.contains(" true")) {
+            return Ok(());
+        }
+        for master in self.cluster.masters() {
+            self.exec(master, &["stay", "--server=https://127.0.0.1:6443", "get", "gateways,httproutes"]).await?;
+        }
+        let ports = [HTTP_PORT, HTTPS_PORT]
+            .map(|port| format!("{}:{port}", self.cluster.published(port).next().unwrap_or(port)));
+        let annotation = format!("{EXTERNAL_PORTS}={}", ports.join(","));
+        self.exec(first, &["stay", "annotate", "--overwrite", "gatewayclass", gateway::CLASS, &annotation])
+            .await
+            .map(drop)
     }
 
     /// Starts the stopped containers, and returns the cluster's kubeconfig.
@@ -66,7 +90,7 @@ impl Startup<'_> {
 
     async fn wait_for_nodes(&self) -> Result<Value> {
         let text = self.exec(self.cluster.first(), &["cat", &format!("{DATA_DIR}/admin.kubeconfig")]).await?;
-        let kubeconfig = context::kubeconfig(self.cluster, &text)?;
+        let kubeconfig = context::kubeconfig(self.cluster, &self.cluster.host(docker::remote_host()), &text)?;
         let file = tempfile::NamedTempFile::new()?;
         fs::write(&file, kubeconfig.to_string())?;
         let connection = Connection { kubeconfig: Some(file.path().display().to_string()), ..Connection::default() };

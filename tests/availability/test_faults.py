@@ -76,6 +76,7 @@ def test_partitions(site, direction):
     for machine in site.each_machine():
         site.place_solo(machine)
         limits, own = limits_without(site, machine), site.networks(machine)
+        site.until(lambda: site.healthy() == set(site.machines))
         with ExitStack() as partition:
             with site.judging(f"partition of {machine.name} ({direction})") as scores:
                 partition.enter_context(machine.dropping(*site.networks(*site.others(machine))))
@@ -85,6 +86,7 @@ def test_partitions(site, direction):
                 site.await_answers(*limits)
             # The holder still answers ARP, so it must first notice that it is isolated.
             check_gaps(scores, {workload: limit + REPLICATED_GAP for workload, limit in limits.items()}, site.slowness)
+            site.until(lambda name=machine.name: site.healthy() == set(site.machines) - {name})
             check_return(site, f"end of the partition of {machine.name}", partition.close)
 
 

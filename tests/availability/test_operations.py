@@ -1,10 +1,12 @@
 """Operator actions that must not cost requests or data."""
 
 import re
+import socket
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from harness import consistently
-from website import WORKLOADS
+from website import VIRTUAL_ADDRESS, WORKLOADS
 
 # Keeps its connections open, and takes a second for each response.
 SLOW = r"""
@@ -92,6 +94,14 @@ def test_commands_of_doctor_save_and_restore_a_volume(site):
     assert "forestay-backup-" in site.follow_doctor("forestay restore")
     site.await_answers("ledger")
     assert not set(saved) & set(site.client.lost_records())
+
+
+def test_connection_to_a_closed_port_of_the_virtual_address_is_not_tracked(one_machine):
+    one_machine.follow("Give the cluster one address")
+    one_machine.until(lambda: one_machine.client.fetch("web", address=VIRTUAL_ADDRESS))
+    with pytest.raises(TimeoutError):
+        socket.create_connection((VIRTUAL_ADDRESS, 8080), timeout=1)
+    assert one_machine.desk.run("conntrack --dump --proto tcp --dport 8080").out == ""
 
 
 def test_doctor_warns_of_a_copy_on_the_same_machine(one_machine):

@@ -1,5 +1,6 @@
 """The cluster of the high availability guide, with the application of site.yaml."""
 
+import http.client
 import io
 import json
 import os
@@ -8,7 +9,7 @@ import shlex
 import tarfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -115,6 +116,16 @@ class Site:
     def holder(self) -> Machine:
         """The machine to which the client sends its packets."""
         return self.until(lambda: next((m for m in self.machines.values() if m.mac in ip(f"neigh show {VIRTUAL_ADDRESS}")), None))
+
+    def healthy(self) -> set[str]:
+        """The machines that pass the health check for a provider's load balancer."""
+
+        def passes(machine: Machine) -> bool:
+            with closing(http.client.HTTPConnection(machine.address, 10256, timeout=5)) as connection:
+                connection.request("GET", "/healthz/gateway")
+                return connection.getresponse().status == 200
+
+        return {name for name, machine in self.machines.items() if passes(machine)}
 
     def each_machine(self) -> Iterator[Machine]:
         """Yields each machine once, while it holds the address if possible. The desk moves to another machine."""

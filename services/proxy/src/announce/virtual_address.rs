@@ -121,7 +121,8 @@ impl Candidate {
             }
             let relays = claims.iter().filter_map(|(address, claim)| Some((*address, claim.relay(now)?)));
             let relays = relay::script(STANDBY_TABLE, &interface.name, relays);
-            publish(standby_rules, script(STANDBY_TABLE, "prerouting", &from_segment, &addresses) + &relays);
+            let translations = script(STANDBY_TABLE, "prerouting", &from_segment, &addresses);
+            publish(standby_rules, translations + &drop_untranslated(&from_segment, &addresses) + &relays);
 
             addresses.retain(|address, _| claims.get(address).is_some_and(Claim::is_held));
             let before = held.borrow().clone();
@@ -192,6 +193,20 @@ fn script(table: &str, hook: &str, condition: &str, addresses: &Translations) ->
             "add table {ip} {table}
 add chain {ip} {table} {hook} {{ type nat hook {hook} priority -120; }}
 add rule {ip} {table} {hook} {condition}{ip} daddr {address} tcp dport {port} dnat to {server}
+"
+        )
+    });
+    rules.collect()
+}
+
+/// A forwarded packet would leave a conntrack entry without a translation. That entry would then also catch retransmissions, and
+/// later connections from the same port, after the gateway's rules exist.
+fn drop_untranslated(condition: &str, addresses: &Translations) -> String {
+    let rules = addresses.keys().map(|address| {
+        let ip = header(Family::of(*address));
+        format!(
+            "add chain {ip} {STANDBY_TABLE} forward {{ type filter hook forward priority 0; }}
+add rule {ip} {STANDBY_TABLE} forward {condition}{ip} daddr {address} drop
 "
         )
     });

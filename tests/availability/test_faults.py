@@ -141,7 +141,10 @@ def test_replacements(site):
 
 
 def test_removal(site):
-    site.follow("Find the weak points")
+    weak_points = site.doctor()
+    assert "deployment/solo" in weak_points
+    assert "statefulset/ledger" in weak_points
+    assert "deployment/web" not in weak_points
     machine, site.desk = site.machines["m1"], site.machines["m2"]
     with site.judging("removal of m1") as scores:
         site.follow("Remove a machine", machine)

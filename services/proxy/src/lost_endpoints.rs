@@ -1,4 +1,4 @@
-//! Ends TCP connections through cluster IPs to pods that are being deleted from an unreachable node. Their clients would
+//! Ends TCP connections through cluster IPs to pods that are deleted from an unreachable node. Their clients would
 //! otherwise retransmit for about 15 minutes. See docs/design/0102.
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use crate::{conntrack, nodes::NodeSummary, rules};
 
-/// The name and the only key of the index of EndpointSlices that have a stopped endpoint.
+/// The name and the only key of the index of EndpointSlices that have an endpoint that gets no traffic.
 pub const INDEX: &str = "stopped";
 /// Lets the reconciler remove the endpoint first.
 const DELAY: Duration = Duration::from_secs(1);
@@ -30,18 +30,29 @@ pub fn index(slice: &EndpointSlice) -> Vec<String> {
 }
 
 fn is_stopped(endpoint: &Endpoint) -> bool {
-    endpoint.conditions.unwrap_or_default().terminating == Some(true) && rules::condition(endpoint).is_none()
+    rules::condition(endpoint).is_none()
 }
 
 /// Pairs of a cluster IP and a pod's address. With the cluster IP, a forged slice affects only its own Service.
-fn lost(service: &Service, slice: &EndpointSlice, is_unreachable: impl Fn(&str) -> bool) -> Vec<(IpAddr, IpAddr)> {
+///
+/// `latest` is the current version of `slice`. A force-deleted pod leaves it without ever being terminating.
+fn lost(
+    service: &Service,
+    slice: &EndpointSlice,
+    latest: &EndpointSlice,
+    is_unreachable: impl Fn(&str) -> bool,
+) -> Vec<(IpAddr, IpAddr)> {
+    let listed: BTreeSet<_> = latest.endpoints.iter().map(|endpoint| &endpoint.addresses).collect();
+    let is_deleted = |endpoint: &Endpoint| {
+        endpoint.conditions.unwrap_or_default().terminating == Some(true) || !listed.contains(&endpoint.addresses)
+    };
     let pair = |endpoint: &Endpoint| {
         let pod: IpAddr = endpoint.addresses.first()?.parse().ok()?;
         let mut own = rules::cluster_addresses(service.spec.as_ref()?).into_iter();
         let own = own.find(|own| own.is_ipv4() == pod.is_ipv4())?;
         is_unreachable(endpoint.node_name.as_deref()?).then_some((own, pod))
     };
-    slice.endpoints.iter().filter(|endpoint| is_stopped(endpoint)).filter_map(pair).collect()
+    slice.endpoints.iter().filter(|endpoint| is_stopped(endpoint) && is_deleted(endpoint)).filter_map(pair).collect()
 }
 
 pub fn start(client: Client, reflector: Reflector, tasks: &Tasks, shutdown: &Shutdown) {
@@ -65,21 +76,20 @@ async fn follow(client: Client, reflector: Reflector, tasks: Tasks, shutdown: Sh
     let builder = Reflector::builder(client).watch_entries::<NodeSummary>("", "nodes", Selection::default());
     let watch = builder.start(&tasks, shutdown);
     let (nodes, mut node_changes, mut handled) = (NodeSummary::cache(&watch), watch.changes(), BTreeSet::new());
+    let mut previous = slices.by_index(INDEX, INDEX);
     watch.synced().await;
     loop {
         let of_slice = |slice: &EndpointSlice| {
             let service = services.get(&slice.meta().namespace, slice.meta().labels.get(label::SERVICE_NAME)?)?;
-            Some(lost(&service, slice, |name| nodes.get("", name).is_some_and(|node| node.is_unreachable)))
+            let latest = slices.get(&slice.meta().namespace, &slice.meta().name).unwrap_or_default();
+            Some(lost(&service, slice, &latest, |name| nodes.get("", name).is_some_and(|node| node.is_unreachable)))
         };
-        let pairs: BTreeSet<_> = slices
-            .by_index(INDEX, INDEX)
-            .iter()
-            .filter_map(|slice| of_slice(slice))
-            .flatten()
-            .take(PAIRS_MAX)
-            .collect();
+        let current = slices.by_index(INDEX, INDEX);
+        let pairs: BTreeSet<_> =
+            previous.iter().chain(&current).filter_map(|slice| of_slice(slice)).flatten().collect();
+        previous = current;
         sleep(DELAY).await;
-        for &(service, pod) in pairs.difference(&handled) {
+        for &(service, pod) in pairs.difference(&handled).take(PAIRS_MAX) {
             conntrack::delete_connections(service, pod).await;
             sleep(PAUSE).await;
         }
@@ -121,6 +131,8 @@ mod tests {
         let (mut service, slice) = (Service::default(), EndpointSlice { endpoints, ..EndpointSlice::default() });
         service.spec.get_or_insert_default().cluster_ips = vec!["fd00::7".to_owned(), "10.96.0.7".to_owned()];
         let expected = (IpAddr::from([10, 96, 0, 7]), IpAddr::from([10, 244, 0, 1]));
-        assert_eq!(lost(&service, &slice, |node| node == "down"), [expected]);
+        assert_eq!(lost(&service, &slice, &slice, |node| node == "down"), [expected]);
+        let force_deleted = (expected.0, IpAddr::from([10, 244, 0, 2]));
+        assert_eq!(lost(&service, &slice, &EndpointSlice::default(), |node| node == "down"), [expected, force_deleted]);
     }
 }

@@ -48,7 +48,7 @@ class _Bearer(grpc.AuthMetadataPlugin):
 
     def __call__(self, _context: grpc.AuthMetadataContext, callback: grpc.AuthMetadataPluginCallback) -> None:
         try:
-            callback((("authorization", f"Bearer {self.token()}"),), None)
+            callback((("authorization", f"Bearer {self.token().strip()}"),), None)
         except Exception as error:  # noqa: BLE001 - gRPC reports it to the caller
             callback((), error)
 

@@ -28,6 +28,11 @@ _REASONS = {
 }
 # gRPC reports a rejected certificate with the same code as an outage, so only the text tells them apart.
 _CERTIFICATE_ERROR = re.compile("certificate|unknown.ca|hostname verification|create security handshaker", re.I)
+# How gRPC reports unusable credentials. With TLS 1.3, the server's alert arrives after the handshake, as unreadable data.
+_CREDENTIAL_ERRORS = {
+    "failed to connect.*TSI_DATA_CORRUPTED": "the server rejected the client certificate; check its expiry date and its CA",
+    "^Illegal metadata": "the token must be printable ASCII",
+}
 
 
 class ApiError(Exception):
@@ -64,6 +69,10 @@ def api_error(error: grpc.RpcError) -> ApiError:
             for detail in status_pb2.Status.FromString(value).details:
                 if detail.type_url.endswith("/k8s.api.meta.v1.Status"):
                     return ApiError(Status.FromString(detail.value))
+    details = error.details() or ""
+    for pattern, cause in _CREDENTIAL_ERRORS.items():
+        if re.search(pattern, details):
+            return ApiError(Status(status="Failure", code=401, reason="Unauthorized", message=f"{cause} ({details})"))
     code, reason = _REASONS.get(error.code(), (500, "InternalError"))
-    status = Status(status="Failure", code=code, reason=reason, message=error.details() or "")
+    status = Status(status="Failure", code=code, reason=reason, message=details)
     return ApiError(status, is_broken=error.code() == grpc.StatusCode.UNAVAILABLE)

@@ -195,7 +195,7 @@ export class Client {
 
   /**
    * Server-side apply: creates the object or sets these fields. Every property of a plain object is sent, even false, 0, "" or [].
-   * In a message (an object with `$typeName`), such values count as unset, except in optional fields.
+   * In a message (an object with `$typeName`), such values are sent only in optional fields, or if they replace what the server returned.
    */
   async apply<S extends DescMessage>(kind: S, object: MessageInitShape<S>, options: ApplyOptions = {}): Promise<MessageShape<S>> {
     const stored = reader(kind)(await this.call(Objects.method.patch, this.requests.apply(kind, object, options)));
@@ -334,8 +334,11 @@ function credentialsOf({ ca, certificate, key, token }: Config): grpc.ChannelCre
   if (!token) return channel;
   const bearer = grpc.credentials.createFromMetadataGenerator((_options, callback) => {
     try {
+      const value = token().trim();
+      // gRPC's own error would contain the token, and would look like an outage.
+      if (/[^ -~]/.test(value)) throw Object.assign(new Error("the token must be printable ASCII"), { code: grpc.status.UNAUTHENTICATED });
       const metadata = new grpc.Metadata();
-      metadata.set("authorization", `Bearer ${token()}`);
+      metadata.set("authorization", `Bearer ${value}`);
       callback(null, metadata);
     } catch (error) {
       callback(error as Error);

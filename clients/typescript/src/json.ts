@@ -1,6 +1,7 @@
-import { create, type DescField, type DescMessage, getOption, isFieldSet, isMessage, type Message } from "@bufbuild/protobuf";
+import { create, type DescField, type DescMessage, getOption, type Message } from "@bufbuild/protobuf";
 
 import { CUSTOM_RESOURCES, splitCustom } from "./custom.js";
+import { isSet } from "./presence.js";
 import { ObjectMetaSchema } from "./proto/k8s/api/meta/v1_pb.js";
 import { field as fieldOption, Form, message as messageOption, type Resource } from "./proto/k8s/options_pb.js";
 
@@ -57,11 +58,6 @@ function unsentBooleans(schema: DescMessage, applied: unknown, stored: unknown):
     const elements = [found].flat();
     return [wanted].flat().flatMap((element, index) => unsentBooleans(message, element, elements[index])).map((path) => `${name}.${path}`);
   });
-}
-
-function isSet(object: Fields, field: DescField): boolean {
-  const value = object[field.localName];
-  return value !== undefined && value !== null && (!isMessage(object) || isFieldSet(object, field));
 }
 
 function valueOf(desc: DescMessage, object: Fields): unknown {

@@ -3,6 +3,7 @@ import { create, type DescMessage, type Message, type MessageInitShape, type Mes
 
 import { CUSTOM_RESOURCES, splitCustom } from "./custom.js";
 import { stringify, typeOf } from "./json.js";
+import { markReceived } from "./presence.js";
 import { type Object$, ObjectSchema } from "./proto/forestay/api/v1/object_pb.js";
 import { type ObjectMeta, type OwnerReference, OwnerReferenceSchema } from "./proto/k8s/api/meta/v1_pb.js";
 
@@ -34,6 +35,7 @@ export function reader<S extends DescMessage>(kind: S): (object: Object$ | undef
   return (wrapped) => {
     const object = wrapped?.object;
     if (object?.case !== field) throw new TypeError(`the server sent ${object?.case ?? "nothing"} instead of ${field}`);
+    markReceived(kind, object.value);
     if (object.case !== "custom") return object.value as Message as MessageShape<S>;
     const { $typeName, metadata, json } = object.value;
     return { ...JSON.parse(Buffer.from(json).toString() || "{}"), $typeName, metadata } as MessageShape<S>;

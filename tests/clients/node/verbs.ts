@@ -1,4 +1,5 @@
 // The TypeScript package on the cluster of $KUBECONFIG. ./gen has buf's output, and $OTHER_CA is an unrelated CA's file.
+// $EXPIRED is a file with an expired client certificate and its key.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -38,6 +39,15 @@ test("applying false uncordons a node, and warns if it cannot be sent", async ()
   await client.apply(NodeSchema, create(NodeSchema, node), { force: true });
   assert(!(await client.apply(NodeSchema, node, { force: true })).spec?.unschedulable);
   assert.deepEqual(warnings, ["spec.unschedulable"]);
+});
+
+test("zeros assigned to a received message are applied", async () => {
+  const containers = [{ name: "a", image: "a", tty: true, workingDir: "/a", args: ["a"] }];
+  await client.create(PodTemplateSchema, { metadata: { name: "assigned" }, template: { spec: { containers } } });
+  const stored = await client.get(PodTemplateSchema, "assigned");
+  Object.assign(stored.metadata ?? {}, { managedFields: [], uid: "", resourceVersion: "", generation: 0n });
+  Object.assign(stored.template?.spec?.containers[0] ?? {}, { tty: false, workingDir: "", args: [] });
+  assert.deepEqual((await client.apply(PodTemplateSchema, stored, { force: true })).template, stored.template);
 });
 
 test("patch types", async () => {
@@ -98,6 +108,22 @@ test("a watch throws certificate errors", async () => {
     wrong.onWarning = assert.fail;
     await assert.rejects(wrong.watch(NodeSchema).next().finally(() => wrong.close()), { isTransient: false });
   }
+});
+
+test("a watch throws for rejected credentials and unknown kinds", async () => {
+  const expired = readFileSync(process.env.EXPIRED ?? "");
+  for (const [credentials, message] of [
+    [{ certificate: expired, key: expired }, /alert/],
+    [{ token: () => "unknown\n" }, /^Unauthorized(?!.*ASCII)/],
+    [{ token: () => "two\nlines" }, /^Unauthorized.*ASCII$/],
+    [{}, /^Forbidden/],
+  ] as const) {
+    const wrong = await Client.connect({ servers: config.servers, ca: config.ca, ...credentials });
+    const first = wrong.watch(NodeSchema, { signal: AbortSignal.timeout(90_000) }).next();
+    await assert.rejects(first.finally(() => wrong.close()), { isTransient: false, message });
+  }
+  const Unknown = customResource({ apiVersion: "test.example.com/v1", kind: "Unknown", plural: "unknowns" });
+  await assert.rejects(client.watch(Unknown).next(), { reason: "NotFound" });
 });
 
 test("a watch throws at its timeout only without the initial state", async () => {

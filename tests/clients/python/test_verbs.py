@@ -1,4 +1,7 @@
-"""The Python package on the cluster of $KUBECONFIG. $GENERATED has protoc's output, and $OTHER_CA is an unrelated CA's file."""
+"""The Python package on the cluster of $KUBECONFIG. $GENERATED has protoc's output, and $OTHER_CA is an unrelated CA's file.
+
+$EXPIRED is a file with an expired client certificate and its key.
+"""
 
 import dataclasses
 import os
@@ -17,6 +20,7 @@ from forestay.core.v1 import ConfigMap, Container, Node, Pod, PodTemplate, Secre
 from forestay.storage.v1 import CSIDriver
 
 WAIT_SECONDS = 90
+EXPIRED = Path(os.environ["EXPIRED"]).read_bytes()
 
 
 class Thing(CustomObject, api_version="test.example.com/v1", plural="things"):
@@ -34,6 +38,16 @@ def test_applying_false_uncordons_a_node(client: Client) -> None:
     assert client.patch(Node, name, {"spec": {"unschedulable": True}}).spec.unschedulable
     assert client.apply(Node(metadata={"name": name}, spec={}), force=True).spec.unschedulable
     assert not client.apply(Node(metadata={"name": name}, spec={"unschedulable": False}), force=True).spec.unschedulable
+
+
+def test_assigned_zeros_and_empty_json_lists_are_applied(client: Client) -> None:
+    name = client.list(Node)[0].metadata.name
+    taints = [{"key": "a", "effect": "PreferNoSchedule"}]
+    spec = client.patch(Node, name, {"spec": {"unschedulable": True, "taints": taints}}).spec
+    spec.unschedulable = False
+    with Client(Config.from_kubeconfig(), "other") as other:
+        assert not other.apply(Node(metadata={"name": name}, spec=spec), force=True).spec.unschedulable
+    assert not client.patch(Node, name, {"spec": {"taints": []}}, type="apply", force=True).spec.taints
 
 
 def test_messages_compare_and_pickle_as_in_released_packages() -> None:
@@ -118,6 +132,29 @@ def test_watch_raises_certificate_errors(change: dict[str, Any]) -> None:
         client.on_warning = pytest.fail
         next(client.watch(Node))
     assert not raised.value.is_transient
+
+
+@pytest.mark.parametrize(
+    ("credentials", "message"),
+    [
+        ({"certificate": EXPIRED, "key": EXPIRED}, "^Unauthorized.*client certificate"),
+        ({"token": lambda: "unknown\n"}, "^Unauthorized(?!.*ASCII)"),
+        ({"token": lambda: "two\nlines"}, "^Unauthorized.*ASCII"),
+        ({}, "^Forbidden"),
+    ],
+)
+def test_watch_raises_rejected_credentials(credentials: dict[str, Any], message: str) -> None:
+    config = Config.from_kubeconfig()
+    with Client(Config(config.servers, config.ca, **credentials)) as client, pytest.raises(ApiError, match=message):
+        next(client.watch(Node, timeout=WAIT_SECONDS))
+
+
+def test_watch_raises_for_an_unknown_kind(client: Client) -> None:
+    class Unknown(CustomObject, api_version="test.example.com/v1", plural="unknowns"):
+        pass
+
+    with pytest.raises(ApiError, match="^NotFound"):
+        next(client.watch(Unknown))
 
 
 def test_watch_raises_at_its_timeout_only_without_the_initial_state(client: Client) -> None:

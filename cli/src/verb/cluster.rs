@@ -75,6 +75,12 @@ struct ClusterName {
 struct StartCluster {
     #[command(flatten)]
     target: ClusterName,
+    #[command(flatten)]
+    wait: WaitLimit,
+}
+
+#[derive(Debug, clap::Args)]
+struct WaitLimit {
     /// How long to wait for each machine to become ready; 0 means no limit
     #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = duration::limit)]
     timeout: Duration,
@@ -82,8 +88,11 @@ struct StartCluster {
 
 #[derive(Debug, clap::Args)]
 struct CreateCluster {
+    /// Name of the cluster [default: the name in --config, or local]
+    #[arg(value_parser = parse_name)]
+    name: Option<String>,
     #[command(flatten)]
-    start: StartCluster,
+    wait: WaitLimit,
     /// Number of masters. With one master and no --nodes, one container runs everything
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=i64::from(MASTERS_MAX)))]
     masters: u8,
@@ -155,7 +164,7 @@ impl Cluster {
                 }
                 Ok(writeln!(streams.out, "Cluster {name:?} is stopped.")?)
             }
-            Action::Start(StartCluster { target, timeout }) => {
+            Action::Start(StartCluster { target, wait: WaitLimit { timeout } }) => {
                 let is_incomplete = engine.is_incomplete(&target.name).await;
                 ensure!(!is_incomplete, "cluster {:?} is partly created or deleted: create it again", target.name);
                 let cluster = engine.cluster(&target.name).await?;
@@ -195,7 +204,7 @@ impl CreateCluster {
         );
         engine.check_image(&self.image).await?;
         let _lock = engine.reserve(&cluster).await?;
-        let startup = Startup { engine, cluster: &cluster, timeout: self.start.timeout };
+        let startup = Startup { engine, cluster: &cluster, timeout: self.wait.timeout };
         let created = async {
             writeln!(streams.err, "Creating cluster {name:?}...")?;
             engine.create_network(name, self.mtu).await?;
@@ -223,10 +232,8 @@ impl CreateCluster {
             Some(path) => read_config(path).with_context(|| format!("cannot use --config {}", path.display()))?,
             None => ConfigFile::of_size(self.masters, self.nodes),
         };
-        let name = match (&file.name, self.start.target.name.as_str()) {
-            (Some(name), DEFAULT_NAME) => parse_name(name).context("invalid name in --config")?,
-            (_, name) => name.to_owned(),
-        };
+        let name = self.name.as_deref().or(file.name.as_deref()).unwrap_or(DEFAULT_NAME);
+        let name = parse_name(name).context("invalid name in --config")?;
         let ((masters, nodes), mut extras) = (file.size(), file.extras()?);
         for machine in &mut extras {
             machine.binds.extend_from_slice(&self.volume);
@@ -237,6 +244,15 @@ impl CreateCluster {
         extras[first_node].ports.extend_from_slice(&self.publish);
         let api_port = if self.api_port == 0 { file.networking.api_server_port } else { self.api_port };
         let mut ports = vec![self.http_port, self.https_port, api_port];
+        for (host_port, port) in ports.iter_mut().zip([HTTP_PORT, HTTPS_PORT]) {
+            let mut mappings = extras.iter().flat_map(|machine| &machine.ports);
+            if extras[first_node].ports.iter().any(|one| one.target == format!("{port}/tcp")) {
+                ensure!(*host_port == port, "port {port} has a port mapping: omit --http-port or --https-port");
+            } else if *host_port == port && mappings.any(|one| one.host_port == port && one.target.ends_with("/tcp")) {
+                // The user's mapping takes precedence over the gateway's default port.
+                *host_port = 0;
+            }
+        }
         ports.resize(2 + usize::from(masters), 0);
         let mut reserved = Vec::new();
         let others = extras.iter_mut().flat_map(|machine| &mut machine.ports).map(|mapping| &mut mapping.host_port);
@@ -248,7 +264,6 @@ impl CreateCluster {
         let mut gateway = [(HTTP_PORT, ports[0]), (HTTPS_PORT, ports[1])];
         for (port, host_port) in &mut gateway {
             if let Some(mapping) = extras[first_node].ports.iter().find(|one| one.target == format!("{port}/tcp")) {
-                ensure!(host_port == port, "port {port} has a port mapping: omit --http-port or --https-port");
                 *host_port = mapping.host_port;
             }
         }
@@ -304,4 +319,27 @@ fn rows(clusters: &[Topology]) -> Vec<Vec<String>> {
         rows.push(row);
     }
     rows
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        create: CreateCluster,
+    }
+
+    #[test]
+    fn port_mappings_take_precedence_over_the_gateways_default_port() {
+        let http_port = |mapping: &str| {
+            let (cluster, _) = Line::parse_from(["create", "--publish", mapping]).create.plan(&[]).unwrap();
+            cluster.first().ports[&HTTP_PORT]
+        };
+        assert!(http_port("80:30950") > HTTPS_PORT);
+        assert_eq!(["80:80", "80:30950/udp", "8000:80"].map(http_port), [80, 80, 8000]);
+    }
 }

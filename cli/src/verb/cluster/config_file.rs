@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use process_runtime::ports_and_paths::DATA_DIR;
 use serde::Deserialize;
 
 use super::{
@@ -191,7 +192,12 @@ impl Mount {
             other => bail!("propagation must be None, HostToContainer or Bidirectional, not {other:?}"),
         };
         let (mode, label) = (if self.read_only { "ro" } else { "rw" }, if self.selinux_relabel { ",Z" } else { "" });
-        parse_volume(&format!("{}:{}:{mode}{label}{propagation}", self.host_path, self.container_path))
+        // The kubelet reads registry logins from the data directory.
+        let target = match self.container_path.as_str() {
+            "/var/lib/kubelet/config.json" => format!("{DATA_DIR}/kubelet/config.json"),
+            other => other.to_owned(),
+        };
+        parse_volume(&format!("{}:{target}:{mode}{label}{propagation}", self.host_path))
     }
 }
 
@@ -213,6 +219,12 @@ mod tests {
         assert_eq!(machines[1].ports.len(), 1);
         assert_eq!(machines[2], Extras::default());
         assert_eq!([extras("").unwrap().len(), extras("nodes: [{}, {}, {}]").unwrap().len()], [1, 4]);
+    }
+
+    #[test]
+    fn registry_logins_are_mounted_where_the_kubelet_reads_them() {
+        let machines = extras("nodes: [{extraMounts: [{hostPath: /a, containerPath: /var/lib/kubelet/config.json}]}]");
+        assert_eq!(machines.unwrap()[0].binds, ["/a:/var/lib/forestay/kubelet/config.json:rw"]);
     }
 
     #[test]

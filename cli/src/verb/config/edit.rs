@@ -90,7 +90,7 @@ impl SetCluster {
             ("tls-server-name", &connection.tls_server_name),
             ("proxy-url", &self.proxy_url),
         ]));
-        if has_ca || insecure.is_some() {
+        if has_ca || insecure.is_some() || connection.server.is_some() {
             changes.push((INSECURE.into(), json!(insecure.filter(|is_set| *is_set))));
         }
         if let Some(path) = if insecure == Some(true) { Some("") } else { ca } {
@@ -186,10 +186,14 @@ pub(super) fn unset(files: &Files, property: &str) -> Result<String> {
         }
     } else {
         let (list, name, field) = locate(property)?;
-        existing(files, list, name)?;
-        match field {
-            Some(field) => update(files, list, name, vec![(field.to_owned(), Value::Null)])?,
-            None => drop(delete(files, list, name)?),
+        if let Some(field) = field {
+            existing(files, list, name)?;
+            update(files, list, name, vec![(field.to_owned(), Value::Null)])?;
+        } else if files.find(list, name).is_some() {
+            delete(files, list, name)?;
+        } else if let Some((entry, field)) = name.rsplit_once('.') {
+            // As in kubectl, a missing entry is not an error, but a misspelled setting is.
+            ensure!(files.find(list, entry).is_none(), "unknown setting {field:?} in {property}");
         }
     }
     Ok(format!("Property {property:?} unset."))
@@ -321,7 +325,7 @@ mod tests {
             (embed.as_str(), cluster, json!({"certificate-authority-data": "Q0E="})),
             ("set-cluster a.b --insecure-skip-tls-verify", cluster, json!({"insecure-skip-tls-verify": true})),
             ("set-cluster a.b", cluster, json!({"insecure-skip-tls-verify": true})),
-            ("set-cluster a.b --insecure-skip-tls-verify=false --server=s", cluster, json!({"server": "s"})),
+            ("set-cluster a.b --server=s", cluster, json!({"server": "s"})),
             ("set clusters.a.b.server t", cluster, json!({"server": "t"})),
             ("set-credentials u --exec-command=c --exec-arg=-a --exec-env=A=b", user, plugin),
             ("set-credentials u --exec-command=d --exec-env=A-", user, json!({"exec": {"command": "d"}})),
@@ -338,6 +342,8 @@ mod tests {
             let stored = objects::yaml::parse(&fs::read_to_string(&file).unwrap(), "config").unwrap();
             assert_eq!(stored[0].value.pointer(pointer), Some(&expected), "{line}: {output}");
         }
+        let output = fixture.run(&format!("config unset users.u --kubeconfig={file}")).await;
+        assert_eq!(output, "Property \"users.u\" unset.\n");
         for line in
             ["delete-user u", "set users.u.typo x", "set users.u.client-key-data !", "set-cluster a --embed-certs"]
         {

@@ -125,7 +125,9 @@ impl Expose {
         }
         let ports = self.ports(found)?;
         if ports.is_empty() && needs_port {
-            bail!("couldn't find port via --port flag or introspection");
+            bail!(
+                "couldn't find port via --port flag or introspection: pass --port, or if the image declares a port, wait until a node has pulled it"
+            );
         }
         let mut spec = json!({"selector": selector});
         if !ports.is_empty() {

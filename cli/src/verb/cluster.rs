@@ -88,8 +88,9 @@ struct WaitLimit {
 
 #[derive(Debug, clap::Args)]
 struct CreateCluster {
-    /// Name of the cluster [default: the name in --config, or local]
-    #[arg(value_parser = parse_name)]
+    /// Name of the cluster. It overrides the name in --config
+    #[arg(value_parser = parse_name, default_value = DEFAULT_NAME)]
+    #[arg(default_value_if("config", clap::builder::ArgPredicate::IsPresent, None))]
     name: Option<String>,
     #[command(flatten)]
     wait: WaitLimit,
@@ -331,6 +332,13 @@ mod tests {
     struct Line {
         #[command(flatten)]
         create: CreateCluster,
+    }
+
+    #[test]
+    fn default_name_does_not_override_the_configuration_file() {
+        let name = |line: &str| Line::parse_from(line.split(' ')).create.name;
+        assert_eq!(name("create --config kind.yaml"), None);
+        assert_eq!(name("create local --config kind.yaml").as_deref(), Some("local"));
     }
 
     #[test]

@@ -97,7 +97,9 @@ impl<'a> Rollout<'a> {
         if running.is_empty() && !has_failed && site.fit == Fit::Runs {
             changes.created.push(site.node);
         }
-        let (new, old): (Vec<&Pod>, Vec<&Pod>) = running.into_iter().partition(|pod| self.is_updated(pod));
+        let (new, mut old): (Vec<&Pod>, Vec<&Pod>) = running.into_iter().partition(|pod| self.is_updated(pod));
+        // The pod that serves may not be the oldest, for example after the clock was set back.
+        old.sort_by_key(|pod| !is_ready(pod));
         if let (Some(new), Some(old)) = (new.first().copied(), old.first().copied())
             && (!is_ready(old) || self.is_available(new))
         {

@@ -186,7 +186,8 @@ def test_virtual_address_serves_the_gateway_and_old_addresses_remain(start_clust
         assert status(client, "192.0.2.231") == 302
         cluster.start()
         eventually(lambda: "192.0.2.231" not in cluster.run("ip", "address").out)
-        assert status(client, "192.0.2.231") == 302
+        client.run("ip", "neigh", "flush", "all")
+        eventually(lambda: status(client, "192.0.2.231") == 302)
 
 
 class Process:

@@ -168,14 +168,17 @@ pub async fn release() -> Result<()> {
 
 /// Keeps [`TABLE`] for the held addresses.
 async fn translate(mut held: watch::Receiver<Translations>) -> Result<()> {
+    netfilter::remove_table(TABLE).await?;
+    // A second interface on the segment also answers for a parked address, which then seems to have another holder.
+    let _ = tokio::time::timeout(CHECK_INTERVAL, held.wait_for(|held| !held.is_empty())).await;
+    if let Err(error) = unpark().await {
+        warn!(error = format!("{error:#}"), "cannot remove the virtual address from the interface; it will expire");
+    }
     loop {
         netfilter::remove_table(TABLE).await?;
         let addresses = held.wait_for(|held| !held.is_empty()).await?.clone();
         let rules = ["prerouting", "output"].map(|hook| script(TABLE, hook, "", &addresses)).concat();
         let ip = addresses.keys().next().map_or("ip", |address| header(Family::of(*address)));
-        if let Err(error) = unpark().await {
-            warn!(error = format!("{error:#}"), "cannot remove the virtual address from the interface; it will expire");
-        }
         while *held.borrow_and_update() == addresses {
             if nft(&["list", "chain", ip, TABLE, "output"], "").await.is_err() {
                 nft(&["--file", "-"], &rules).await?;

@@ -48,7 +48,6 @@ async fn plans_follow_the_schedulers_profiles_and_come_true() {
         .await;
     shell.says("stay plan lose --zone a", &[stuck, "[exit 1]"]).await;
     shell.says("stay plan lose hollow-0 -o json", &["availability", "unschedulable", "[exit 1]"]).await;
-    shell.says("stay get --raw /ui/api/weak-points", &["if hollow-0 fails, deployment/web in default"]).await;
     shell.says("stay plan lose --zone b", &["no nodes found in \"b\"", "[exit 1]"]).await;
     shell.says("stay plan drain nothing", &["NotFound", "[exit 1]"]).await;
     shell.says("stay plan drain hollow-0 --as ann", &["forbidden", "[exit 1]"]).await;

@@ -65,6 +65,9 @@ fn failure(node: &str, status: &Status) -> anyhow::Error {
             anyhow!("the masters and node {node} must run Forestay 0.5 or later: run `stay upgrade`")
         }
         Code::DataLoss => Permanent(format!("node {node}: {}", status.message())).into(),
+        Code::Unknown | Code::Unavailable => {
+            anyhow!("node {node} became unavailable ({}): repeat the move when it is ready", status.message())
+        }
         _ => anyhow!("node {node}: {}", status.message()),
     }
 }

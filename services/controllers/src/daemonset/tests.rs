@@ -126,16 +126,16 @@ fn surge_wakes_when_the_new_pod_becomes_available() {
 #[test]
 fn surge_keeps_the_ready_one_of_two_outdated_pods() {
     let mut fake_objects = settled(linux(1));
-    let mut starting = Pod { status: None, ..Pod::clone(&fake_objects.list::<Pod>()[0]) };
+    edit(&mut fake_objects, "agent", |set: &mut DaemonSet| rolling(set, 0, 1));
+    let mut serving = Pod::clone(&fake_objects.list::<Pod>()[0]);
+    serving.meta_mut().labels = labels(&[("app", "agent"), (objects::label::CONTROLLER_REVISION_HASH, "old")]);
+    fake_objects.put(&serving);
+    let mut starting = Pod { status: None, ..serving };
     let meta = starting.meta_mut();
     (meta.name, meta.uid, meta.creation_timestamp) = ("a-starting".into(), "starting".into(), None);
     fake_objects.put(&starting);
-    edit(&mut fake_objects, "agent", |set: &mut DaemonSet| {
-        image(set, "b");
-        rolling(set, 0, 1);
-    });
     let steps = settle(&mut fake_objects);
-    assert!(steps.lines().find(|line| line.starts_with("delete pod/")).unwrap().contains("a-starting"), "{steps}");
+    assert_eq!(steps.lines().next(), Some("delete pod/a-starting"), "{steps}");
 }
 
 fn planned(fake_objects: &FakeObjects) -> Vec<Action> {

@@ -80,7 +80,7 @@ remove_settings() {
 # has_custom_paths UNIT_FILE: replacing such a unit would start its service without its data.
 has_custom_paths() {
     [ -f "$1" ] && grep -qE -e '--data-dir|--config|FORESTAY_(DATA_DIR|CONFIG)|ReadWritePaths' \
-        <(sed '/^#/d; s|--data-dir /var/lib/forestay/node ||' "$1")
+        <<<"$(sed '/^#/d; s|--data-dir /var/lib/forestay/node ||' "$1")"
 }
 
 # finish_package_install UNITS: runs after dpkg or rpm has unpacked the files. Starts and restarts nothing.

@@ -30,7 +30,7 @@ pub enum Method {
     Manual,
 }
 
-/// Where a copy is, relative to the data directory of the master that made it.
+/// The location of a copy, relative to the data directory of the master that made it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Storage {
     SameDisk,

@@ -9,7 +9,7 @@ const TARGET: usize = 1;
 
 /// A directory is modeled as the number of writes in it.
 #[derive(Debug, Default)]
-struct World {
+struct Model {
     acknowledged: u32,
     live: [Option<u32>; 2],
     sealed: Option<u32>,
@@ -21,7 +21,7 @@ struct World {
     has_sessions: bool,
 }
 
-impl World {
+impl Model {
     fn apply(&mut self, step: Step) {
         match step {
             Step::CheckSpace => self.has_sessions = true,
@@ -58,7 +58,7 @@ enum Crash {
 
 /// Crashes happen at numbered points: before and after the effect of each step.
 fn run(crashes: &[(u32, Crash)]) -> Phase {
-    let mut world = World { live: [Some(0), None], pod: Some(SOURCE), ..World::default() };
+    let mut world = Model { live: [Some(0), None], pod: Some(SOURCE), ..Model::default() };
     let (mut record, mut point) = (Move::default(), 0);
     while !record.phase.is_final() {
         let mut effects = steps(record.phase).iter().flat_map(|step| [None, Some(*step)]);

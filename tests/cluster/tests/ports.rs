@@ -26,8 +26,10 @@ use tests::{
     eventually,
     masters::Master,
 };
+use tokio::time::{error::Elapsed, timeout};
 use tonic::{Code, Status, body::Body, codegen::Service, transport::Channel};
 
+const ANSWER_TIME: Duration = Duration::from_secs(20);
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 const PATHS: [&str; 20] = [
@@ -117,6 +119,21 @@ async fn answer(channel: &mut Channel, user: &str, path: &str, is_grpc: bool) ->
         None if is_grpc => Some("Ok".to_owned()),
         None => Some(head.status.as_u16().to_string()),
     }
+}
+
+/// Repeats an unanswered request once. The client can lose a request that it queues while the server rejects the connection.
+async fn timely_answer(
+    channel: &mut Channel,
+    connect: impl Fn() -> Channel,
+    user: &str,
+    path: &str,
+    is_grpc: bool,
+) -> Result<Option<String>, Elapsed> {
+    if let Ok(answer) = timeout(ANSWER_TIME, answer(channel, user, path, is_grpc)).await {
+        return Ok(answer);
+    }
+    *channel = connect();
+    timeout(ANSWER_TIME, answer(channel, user, path, is_grpc)).await
 }
 
 /// Waits until the API's audit log has each request of this user, who has that name there. A line for each that it has by another
@@ -230,7 +247,8 @@ async fn no_port_serves_more_than_the_table_says() {
             let mut channel = connect(identity.clone());
             let calls = grpc_methods.iter().map(|method| (method.clone(), true));
             for (path, is_grpc) in calls.chain(PATHS.map(|path| (path.to_owned(), false))) {
-                if let Some(answer) = answer(&mut channel, user, &path, is_grpc).await {
+                let answer = timely_answer(&mut channel, || connect(identity.clone()), user, &path, is_grpc).await;
+                if let Some(answer) = answer.unwrap_or_else(|_| panic!("{name} did not answer {path} for {user}")) {
                     served.entry((path, answer)).or_default().push(user);
                 }
             }

@@ -68,9 +68,12 @@ class Machine(ABC):
 
     def power_on(self) -> None:
         """Without a disk, this is a new machine. Otherwise its service starts."""
+        self.provide_disk()
+        self.boot()
+
+    def provide_disk(self) -> None:
         if not self.disk.exists():
             Host().run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", self.disk, "16G")
-        self.boot()
 
     @contextmanager
     def dropping(self, *sources: str) -> Iterator[None]:

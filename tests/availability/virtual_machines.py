@@ -5,6 +5,8 @@ import os
 import shlex
 import socket
 import subprocess
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,7 +18,8 @@ SHELL_PORT = 2323
 # The image starts /opt/vm-agent. This one serves a shell on the test's private network.
 AGENT = f"#!/bin/sh\nexec busybox nc -ll -p {SHELL_PORT} -e /bin/sh\n"
 # tests/vm/src/machine.rs explains these.
-QEMU = "qemu-system-x86_64 -machine q35 -accel tcg,tb-size=768 -cpu Westmere,-cx16 -m 1536 -nodefaults -no-reboot -display none"
+QEMU = "qemu-system-x86_64 -machine q35 -accel tcg,tb-size=768 -cpu Westmere,-cx16 -nodefaults -no-reboot -display none"
+NBDKIT = "nbdkit --foreground --exit-with-parent --log=null --filter=cache --filter=fua file cache=writeback fuamode=discard"
 KERNEL_PARAMETERS = (
     "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps net.ifnames=0 tsc_early_khz=1000000"
     " systemd.show_status=0 systemd.journald.forward_to_console=1"
@@ -44,6 +47,8 @@ def programs_disk(directory: Path) -> Path:
 
 class VirtualMachine(Machine):
     slowness = 8
+    memory_mib = 1536
+    cache: subprocess.Popen[bytes]
 
     def execute(self, script: str) -> Result:
         line = (
@@ -56,17 +61,32 @@ class VirtualMachine(Machine):
         assert len(parts) == 3, f"{self.name} closed the connection during `{script}`"
         return Result(int(parts[1]), parts[0], parts[2])
 
+    def start_cache(self) -> str:
+        """Serves the disk through a write cache that only the guest's flushes empty. Returns its address."""
+        path = self.disk.with_suffix(".socket")
+        path.unlink(missing_ok=True)
+        self.cache = subprocess.Popen([*NBDKIT.split(), f"--unix={path}", f"file={self.disk}"], stdin=subprocess.DEVNULL)
+        eventually(path.exists)
+        return f"nbd:unix:{path}"
+
     def boot(self) -> None:
+        self.start_booting()
+        self.await_boot()
+
+    def start_booting(self) -> None:
+        self.provide_disk()
         kernel, initramfs, shared = guest_image()
         ip(f"tuntap add {self.name} mode tap", f"link set {self.name} up master switch")
         identity = f"machine.name={self.name} machine.address={self.address} machine.router={ROUTER}"
-        argv = ["setpriv", "--pdeathsig", "KILL", *QEMU.split(), "-kernel", kernel, "-initrd", initramfs]
+        argv = ["setpriv", "--pdeathsig", "KILL", *QEMU.split(), "-m", str(self.memory_mib), "-kernel", kernel, "-initrd", initramfs]
         argv += ["-append", f"{KERNEL_PARAMETERS} {identity}", "-device", "virtio-rng-pci", "-serial", "stdio"]
         argv += ["-nic", f"tap,ifname={self.name},script=no,downscript=no,model=virtio-net-pci,mac={self.mac}"]
-        for drive in (f"{shared},readonly=on", f"{programs_disk(self.directory)},readonly=on", f"{self.disk},cache=unsafe"):
+        for drive in (f"{shared},readonly=on", f"{programs_disk(self.directory)},readonly=on", self.start_cache()):
             argv += ["-drive", f"if=virtio,format=raw,file={drive}"]
         with self.log.open("a") as log:
             self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def await_boot(self) -> None:
         # The image has Docker, and emulated machines pause for longer than the default election timeout.
         config = "runtime: builtin\nstore-election-timeout: 3s"
         write = f"mkdir -p /etc/forestay; cd /etc/forestay; [ -s config.yaml ] || echo '{config}' >config.yaml; sync"
@@ -74,8 +94,9 @@ class VirtualMachine(Machine):
 
     def cut_power(self) -> None:
         assert self.process
-        self.process.kill()
-        self.process.wait()
+        for process in (self.process, self.cache):
+            process.kill()
+            process.wait()
         self.process = None
         ip(f"link delete {self.name}")
 
@@ -86,3 +107,15 @@ class VirtualMachine(Machine):
         self.process.wait(timeout=600)
         self.cut_power()
         self.power_on()
+
+
+def power_on_together(guests: Sequence[VirtualMachine]) -> None:
+    for guest in guests:
+        guest.start_booting()
+    for guest in guests:
+        guest.await_boot()
+
+
+def run_together(machines: Sequence[Machine], script: str) -> list[Result]:
+    with ThreadPoolExecutor() as threads:
+        return list(threads.map(lambda machine: machine.run(script), machines))

@@ -23,12 +23,12 @@ VIRTUAL_ADDRESS = "10.0.0.10"
 WORKLOADS = ("web", "solo", "ledger")
 
 
-def write_images(path: Path) -> None:
-    """Copies the two images of the site from the archive of the application tests."""
+def write_images(path: Path, *tags: str) -> None:
+    """Copies images from the archive of the application tests."""
     with tarfile.open(os.environ["APPLICATIONS_IMAGES"]) as source, tarfile.open(path, "w") as target:
         manifest = source.extractfile("manifest.json")
         assert manifest
-        images = [image for image in json.load(manifest) if image["RepoTags"] in (["busybox:1"], ["nginx:1"])]
+        images = [image for image in json.load(manifest) if image["RepoTags"][0] in tags]
         for blob in sorted({blob for image in images for blob in [image["Config"], *image["Layers"]]}):
             target.addfile(source.getmember(blob), source.extractfile(blob))
         entry, content = tarfile.TarInfo("manifest.json"), json.dumps(images).encode()

@@ -250,7 +250,10 @@ mod tests {
             deleted_seconds: name.contains("deleted").then_some(5),
         };
         let directories = directories.iter().map(directory).collect();
-        inventory.nodes.insert("w1".into(), Ok(ListVolumeDirectoriesResponse { root: "/v".into(), directories }));
+        inventory.nodes.insert(
+            "w1".into(),
+            Ok(ListVolumeDirectoriesResponse { root: "/v".into(), directories, ..Default::default() }),
+        );
         cluster
     }
 

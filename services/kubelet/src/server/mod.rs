@@ -105,6 +105,7 @@ pub struct NodeService {
     pods: NodePods,
     stats: Arc<StatsProvider>,
     streams: Arc<StreamBudget>,
+    volume_retention: Option<Duration>,
     dns: ClusterDns,
     volumes: Option<(VolumeData, Arc<UsageMeter>, Vec<Threshold>)>,
     history: Option<(Arc<DeletedPods>, Arc<Mutex<UsageHistory>>)>,
@@ -127,12 +128,19 @@ impl NodeService {
             streams,
             runtime,
             pods,
+            volume_retention: None,
             dns: ClusterDns::default(),
             volumes: None,
             history: None,
             imported_images: None,
             requires_administrator,
         }
+    }
+
+    /// Reports how long the files of deleted volumes are kept; `None` if pods have no files.
+    #[must_use]
+    pub fn with_volume_retention(self, volume_retention: Option<Duration>) -> Self {
+        Self { volume_retention, ..self }
     }
 
     /// Serves the data of the built-in volumes. A restore stays clear of the eviction `thresholds`.

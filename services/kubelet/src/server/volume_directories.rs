@@ -41,7 +41,8 @@ impl VolumeDirectories for VolumeDirectoriesService {
             name: directory.name,
         };
         let directories = listed.into_iter().map(describe).collect();
-        Ok(Response::new(ListVolumeDirectoriesResponse { root, directories }))
+        let retention_seconds = self.node.volume_retention.map(|retention| retention.as_secs());
+        Ok(Response::new(ListVolumeDirectoriesResponse { root, directories, retention_seconds }))
     }
 
     async fn purge(

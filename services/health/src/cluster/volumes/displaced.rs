@@ -101,7 +101,7 @@ mod tests {
         volume.meta_mut().annotations.insert(PROVISIONED_BY.into(), local::PROVISIONER.into());
         volume.spec.as_mut().unwrap().claim_ref = Some(ObjectReference::default());
         let directories = names.iter().map(|name| VolumeDirectory { name: (*name).to_owned(), ..Default::default() });
-        let listed = ListVolumeDirectoriesResponse { root: String::new(), directories: directories.collect() };
+        let listed = ListVolumeDirectoriesResponse { directories: directories.collect(), ..Default::default() };
         let nodes = [(String::new(), Ok(listed))].into();
         let inventory = Inventory { volumes: vec![volume], nodes, ..Inventory::default() };
         let mut orphans: Vec<Located> = inventory.directories().filter(|(_, found)| found.name != "v").collect();

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::{
     lineage::Visibility,
+    node_files::Listings,
     read::encoded,
     record::{deleted_object, unpack},
     recreate::Volume,
@@ -70,7 +71,13 @@ impl Api {
     }
 
     /// `None` if the claim named no volume.
-    pub(super) async fn volume_of_deleted_claim(&self, claim: &Value, revision: i64) -> Result<Option<Volume>> {
+    pub(super) async fn volume_of_deleted_claim(
+        &self,
+        key: &ObjectKey,
+        claim: &Value,
+        listings: &mut Listings,
+        revision: i64,
+    ) -> Result<Option<Volume>> {
         let Some(name) = claim["spec"]["volumeName"].as_str() else { return Ok(None) };
         let Some((volume, exists)) = self.last_state_of_volume(name, revision).await? else {
             return Ok(Some(Volume::Lost));
@@ -79,9 +86,26 @@ impl Api {
         Ok(Some(match (is_retained, local::node(&volume)) {
             (true, _) if exists => Volume::Retained,
             (true, _) => Volume::Abandoned,
-            (false, Some(node)) if was_bound(&volume, claim) => Volume::Folder { node: node.to_owned() },
+            (false, Some(node)) if was_bound(&volume, claim) => {
+                let mut names = self.later_directories(key, name, revision).await?;
+                names.extend(local::directory(&volume).map(str::to_owned));
+                Volume::Folder { node: node.to_owned(), files: listings.find(self, node, &names, exists).await }
+            }
             (false, _) => Volume::Lost,
         }))
+    }
+
+    /// The names that a volume's directory got when its claim was restored, and then deleted again.
+    async fn later_directories(&self, claim: &ObjectKey, volume: &str, revision: i64) -> Result<Vec<String>> {
+        let rows = self.rows_of(claim, revision).await?;
+        let (mut records, mut volumes) = (self.objects.history_records(&rows), vec![volume.to_owned()]);
+        while let Some((row, record)) = records.next().await? {
+            let Some(deleted) = deleted_object(&unpack(row, &record)) else { continue };
+            if volumes.iter().any(|name| deleted["metadata"]["annotations"][RESTORE_VOLUME] == *name) {
+                volumes.extend(deleted["spec"]["volumeName"].as_str().map(str::to_owned));
+            }
+        }
+        Ok(volumes[1..].iter().map(|name| local::directory_name(&claim.namespace, &claim.name, name)).collect())
     }
 
     /// The volume, and whether it still exists.

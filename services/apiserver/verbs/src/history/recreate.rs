@@ -2,9 +2,10 @@
 
 use apiserver_storage::history::ObjectKey;
 use objects::{annotation, label};
+use proto::forestay::api::v1::{KeptFiles, Target};
 use serde_json::Value;
 
-use super::difference::remove_annotations;
+use super::{difference::remove_annotations, node_files::Files};
 
 /// Most of their spec can never change, so one that exists again is left alone.
 pub fn is_immutable(object: &ObjectKey) -> bool {
@@ -69,8 +70,30 @@ pub enum Volume {
     /// A built-in one, whose files this node keeps for a while.
     Folder {
         node: String,
+        files: Files,
     },
     Lost,
+}
+
+impl Volume {
+    /// Whether the restored claim gets an empty volume.
+    pub fn is_lost(&self) -> bool {
+        matches!(self, Self::Abandoned | Self::Lost | Self::Folder { files: Files::Gone, .. })
+    }
+
+    /// Whether an undo is enough to get the files back.
+    pub fn is_restorable(&self) -> bool {
+        matches!(self, Self::Retained | Self::Folder { files: Files::Kept(_) | Files::Unreported, .. })
+    }
+
+    pub fn kept_files(&self, claim: Target) -> Option<KeptFiles> {
+        let (node, until, unverified) = match self {
+            Self::Folder { node, files: Files::Kept(until) } => (node, *until, false),
+            Self::Folder { node, files: Files::Unreachable } => (node, None, true),
+            _ => return None,
+        };
+        Some(KeptFiles { target: Some(claim), node: node.clone(), until, unverified })
+    }
 }
 
 /// Unbinds a claim. Returns what the user has to know.
@@ -92,13 +115,25 @@ pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
         Volume::Retained => format!(
             "will wait for its retained volume: run kubectl patch pv {name} --type json -p '[{{\"op\":\"remove\",\"path\":\"/spec/claimRef/uid\"}}]'"
         ),
-        Volume::Folder { node } => {
+        Volume::Folder { node, files: Files::Gone } => {
+            format!("gets an empty volume: its files are gone from node {node}, and only a backup can restore them")
+        }
+        Volume::Folder { node, files } => {
             let annotations = &mut claim["metadata"]["annotations"];
             annotations[annotation::SELECTED_NODE] = node.as_str().into();
             annotations[annotation::RESTORE_VOLUME] = name.into();
-            format!(
-                "gets its files back if node {node} still has them (they are kept for a day by default); otherwise, its pods stay Pending"
-            )
+            match files {
+                Files::Kept(_) => format!("gets its files back from node {node}"),
+                Files::Displaced => format!(
+                    "waits for its files, which are orphaned or in use on node {node}: an administrator can assign them with `stay volume adopt`"
+                ),
+                Files::Unreachable => format!(
+                    "may not get its files back, because node {node} did not respond: its pods stay Pending until that node provides the files"
+                ),
+                Files::Unreported | Files::Gone => format!(
+                    "gets its files back if node {node} still has them, which the node did not confirm; otherwise, its pods stay Pending"
+                ),
+            }
         }
         Volume::Abandoned => {
             format!(

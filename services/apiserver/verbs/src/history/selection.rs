@@ -17,7 +17,7 @@ use super::{
 use crate::Api;
 
 /// The program of a release that may be stored in several transactions.
-const ATOMIC_APPLY: &str = "stay apply --atomic";
+pub const ATOMIC_APPLY: &str = "stay apply --atomic";
 
 /// The changes that the user named for an undo.
 #[derive(Default)]

@@ -30,6 +30,7 @@ use super::{
     dependents::Dependents,
     helm_tag::release_record,
     lineage::Visibility,
+    node_files::Listings,
     owners::{Owners, PastOwners},
     read::{check_size, encoded, shown},
     record::{is_made_by_machine, target_of, unpack},
@@ -70,13 +71,14 @@ impl Api {
             Undone::Command(wanted) => self.select_change(&mut visibility, scope, wanted, true, revision).await?,
             Undone::HelmRelease(name) => self.select_release(&mut visibility, &scope.namespace, name, revision).await?,
         };
+        let selection = Box::pin(self.with_restart_causes(&mut visibility, selection, revision)).await?;
         let mut trails = match undone {
             Undone::After(time) => self.trails_after(&mut visibility, scope, time, revision).await?,
             _ => self.trails_of(&mut visibility, &selection, revision).await?,
         };
         trails.sort_by_key(|trail| !is_definition(&trail.object));
-        let (dependents, synced, plan) = Default::default();
-        let mut planner = Planner { api: self, user, revision, dependents, synced, plan };
+        let (dependents, synced, listings, plan) = Default::default();
+        let mut planner = Planner { api: self, user, revision, dependents, synced, listings, plan };
         let (mut unreadable, mut bytes, mut reused_names) = (0, 0, BTreeSet::new());
         for trail in &trails {
             if !self.may_read_history(user, &trail.object).await {
@@ -113,6 +115,7 @@ impl Api {
         if is_forced {
             plan.conflicts.iter_mut().for_each(|conflict| conflict.push_str(", and will be overwritten"));
         }
+        plan.earlier_namespace = !reused_names.is_empty();
         plan.conflicts.extend(reused_names.iter().map(|name| {
             format!(
                 "these changes belong to an earlier namespace named {name}, which had a different UID. Undoing them would expose the earlier namespace's objects to users of the current one and apply the earlier RoleBindings there. Delete the current namespace first, unless both namespaces have the same users"
@@ -177,6 +180,7 @@ struct Planner<'a> {
     dependents: BTreeMap<String, Dependents>,
     /// The objects in the plan that GitOps controllers manage.
     synced: BTreeMap<gitops::Manager, Vec<String>>,
+    listings: Listings,
     plan: UndoPlan,
 }
 
@@ -271,6 +275,12 @@ impl Planner<'_> {
         None
     }
 
+    async fn volume_of(&mut self, key: &ObjectKey, claim: &Value) -> Result<Option<Volume>> {
+        let volume = self.api.volume_of_deleted_claim(key, claim, &mut self.listings, self.revision).await?;
+        self.plan.kept_files.extend(volume.as_ref().and_then(|volume| volume.kept_files(target_of(key))));
+        Ok(volume)
+    }
+
     /// Reports a deleted claim whose name is taken: by itself while it terminates, or by a claim that `replaced` it.
     async fn block_claim(
         &mut self,
@@ -280,8 +290,13 @@ impl Planner<'_> {
         replaced: bool,
     ) -> Result<Option<UndoStep>> {
         let key = &trail.object;
-        let volume = self.api.volume_of_deleted_claim(deleted, self.revision).await?;
-        let text = match (replaced, matches!(volume, Some(Volume::Abandoned | Volume::Lost))) {
+        let volume = self.volume_of(key, deleted).await?;
+        // Nobody should delete the new claim for files that may not return.
+        if replaced && volume.as_ref().is_some_and(|volume| !volume.is_lost() && !volume.is_restorable()) {
+            let text = "was replaced by another claim, and its node does not offer its files: see `stay volume list`";
+            return Ok(self.omit(key, text));
+        }
+        let text = match (replaced, volume.as_ref().is_some_and(Volume::is_lost)) {
             (true, true) => {
                 return Ok(self.omit(key, "was replaced by another claim, and its files cannot be restored"));
             }
@@ -416,10 +431,10 @@ impl Planner<'_> {
             );
         }
         if is_claim(key)
-            && let Some(volume) = self.api.volume_of_deleted_claim(&object, self.revision).await?
+            && let Some(volume) = self.volume_of(key, &object).await?
         {
             let outcome = recreate::unbind(&mut object, &volume);
-            if matches!(volume, Volume::Abandoned | Volume::Lost) {
+            if !volume.is_restorable() {
                 self.omit(key, &outcome);
             } else {
                 self.warn(key, &outcome);

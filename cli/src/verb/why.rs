@@ -79,6 +79,8 @@ impl Why {
                 survey.problems.insert(0, problem);
             }
             Box::pin(survey.add_changes(&session.client()?)).await;
+            let recoverable = Box::pin(diagnosis::recoverable::in_namespace(&session.client()?, &namespace)).await;
+            recoverable.into_iter().for_each(|warning| session.warn(warning));
             output::print_result(streams.out, self.output.as_ref(), &survey)?;
             return Ok(u8::from(survey.is_problem()));
         }

@@ -171,9 +171,13 @@ pub fn count_by_verb(changes: &[ShownChange]) -> String {
 
 /// "2026-01-31 09:30:15 CET (23h ago)"; `now` is in seconds.
 pub fn time_and_age(millis: i64, now: i64) -> String {
+    format!("{} ({} ago)", zoned_time(millis), model::table::span((now - millis / 1000).max(0)))
+}
+
+/// "2026-01-31 09:30:15 CET"
+pub fn zoned_time(millis: i64) -> String {
     let zone = user_time::zone::local().unwrap_or(TimeZone::UTC);
-    let time = Timestamp::from_millisecond(millis).unwrap_or_default().to_zoned(zone);
-    format!("{} ({} ago)", time.strftime("%F %T %Z"), model::table::span((now - millis / 1000).max(0)))
+    Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX).to_zoned(zone).strftime("%F %T %Z").to_string()
 }
 
 /// "2026-01-31 09:30:15"

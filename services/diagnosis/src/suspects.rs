@@ -51,9 +51,11 @@ impl Survey {
     }
 }
 
-/// Adds the change that caused a problem, if there is one and the user may read the history.
+/// Adds the change that caused a problem and the recoverable files of deleted claims, if the user may read the history.
 pub async fn add_changes(client: &Client, diagnosis: &mut Diagnosis) {
     add_to_all(client, std::slice::from_mut(diagnosis)).await;
+    let recoverable = Box::pin(crate::recoverable::warnings(client, &diagnosis.object)).await;
+    diagnosis.warnings.extend(recoverable);
 }
 
 async fn add_to_all(client: &Client, diagnoses: &mut [Diagnosis]) {

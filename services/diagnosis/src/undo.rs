@@ -5,15 +5,24 @@ use std::{collections::BTreeSet, fmt, time::Duration};
 use api_client::{Client, Error, Target, error::failure};
 use prost::Message;
 use proto::{
+    Kind,
     forestay::api::v1::{
         CommitRequest, PlanUndoRequest, UndoPlan, UndoStep, change::Operation, plan_undo_request::Changes,
     },
-    k8s::core::v1::PersistentVolumeClaim,
+    k8s::core::v1::{Namespace, PersistentVolumeClaim},
 };
 use serde::{Deserialize, Serialize};
 use shell_command::command;
 
-use crate::{ShownChange, claim_recovery, history::time_and_age, read, report::ObjectRef, snapshot::Snapshot};
+use crate::{
+    ShownChange, claim_recovery,
+    history::{time_and_age, zoned_time},
+    moved_tags,
+    read::{self, Source},
+    recoverable,
+    report::ObjectRef,
+    snapshot::Snapshot,
+};
 
 /// Of one transaction. The server takes twice the bytes, for the history.
 const WRITES_MAX: usize = 256;
@@ -182,15 +191,49 @@ pub async fn plan(client: &Client, request: &PlanUndoRequest) -> Result<ShownPla
     let plan = client.history().plan_undo(request.clone()).await?.into_inner();
     check_exclusions(request, &plan)?;
     let (mut shown, mut snapshot) = (ShownPlan::of(request, &plan), Snapshot::unread(read::now()));
-    for blocked in plan.blocked_claims {
+    let (source, time) = (Source::from(client), shown.time);
+    let decide = |snapshot: &Snapshot| moved_tags::omissions(snapshot, &plan, time);
+    let moved = Box::pin(read::complete(&source, &mut snapshot, decide)).await?;
+    shown.warnings.extend_from_slice(&moved);
+    shown.omissions.extend(moved);
+    shown.summary = shown.summarize();
+    if let Some(object) = recreated_object(&plan) {
+        let mut found = Box::pin(recoverable::warnings(client, &object)).await;
+        if found.is_empty() && object.kind == Namespace::KIND {
+            let decide = |snapshot: &Snapshot| recoverable::earlier_namespace(snapshot, &object.name);
+            found.extend(Box::pin(read::complete(&source, &mut snapshot, decide)).await?);
+        }
+        shown.warnings.extend(found);
+        return Ok(shown);
+    }
+    if let Some(until) = plan.kept_files.iter().filter_map(|kept| kept.until).min() {
+        shown.warnings.push(format!("files that are not restored are kept until {}", zoned_time(until)));
+    }
+    // In another namespace, the command would delete the new claim and then fail.
+    let blocked_claims = if plan.earlier_namespace { Vec::new() } else { plan.blocked_claims };
+    for blocked in blocked_claims {
         let target = blocked.target.unwrap_or_default();
         let claim = ObjectRef::named::<PersistentVolumeClaim>(&target.namespace, &target.name);
         let decide = |snapshot: &Snapshot| claim_recovery::command(snapshot, &claim, Some(blocked.revision));
-        let command = read::complete(&client.into(), &mut snapshot, decide).await?;
+        let command = read::complete(&source, &mut snapshot, decide).await?;
         let cost = if blocked.replaced { " and discard the files in the new claim" } else { "" };
         shown.warnings.extend(command.map(|command| format!("to restore the files of {claim}{cost}, run: {command}")));
     }
     Ok(shown)
+}
+
+/// The subject of a plan, if the user may be looking for the data of an earlier object with its name.
+fn recreated_object(plan: &UndoPlan) -> Option<ObjectRef> {
+    let subject = plan.subject.as_ref()?;
+    let object = ShownChange::of(subject, false).object;
+    if !plan.earlier_namespace && (subject.operation() == Operation::Delete || !plan.blocked_claims.is_empty()) {
+        return None;
+    }
+    if subject.helm.as_ref().is_some_and(|helm| helm.action == "install") {
+        return Some(ObjectRef::named::<Namespace>("", &object.namespace));
+    }
+    let has_contents = [Namespace::KIND, PersistentVolumeClaim::KIND].contains(&object.kind.as_str());
+    (has_contents || subject.operation() != Operation::Update).then_some(object)
 }
 
 /// Stores the plan, if it still is as it was shown. Returns the revisions: more than one if it is too large for a transaction.

@@ -209,9 +209,7 @@ pub async fn plan(client: &Client, request: &PlanUndoRequest) -> Result<ShownPla
     if let Some(until) = plan.kept_files.iter().filter_map(|kept| kept.until).min() {
         shown.warnings.push(format!("files that are not restored are kept until {}", zoned_time(until)));
     }
-    // In another namespace, the command would delete the new claim and then fail.
-    let blocked_claims = if plan.earlier_namespace { Vec::new() } else { plan.blocked_claims };
-    for blocked in blocked_claims {
+    for blocked in plan.blocked_claims {
         let target = blocked.target.unwrap_or_default();
         let claim = ObjectRef::named::<PersistentVolumeClaim>(&target.namespace, &target.name);
         let decide = |snapshot: &Snapshot| claim_recovery::command(snapshot, &claim, Some(blocked.revision));

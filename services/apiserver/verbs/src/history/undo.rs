@@ -92,6 +92,7 @@ impl Api {
             let lineage = visibility.lineage(&trail.object.namespace).await?;
             if trail.rows.iter().any(|row| trail.reverted.contains(&row.revision) && lineage.is_foreign(row)) {
                 reused_names.insert(&trail.object.namespace);
+                planner.plan.earlier_namespace = true;
             }
             let known = planner.plan.conflicts.len();
             let step = planner.step(trail).await?;
@@ -115,7 +116,6 @@ impl Api {
         if is_forced {
             plan.conflicts.iter_mut().for_each(|conflict| conflict.push_str(", and will be overwritten"));
         }
-        plan.earlier_namespace = !reused_names.is_empty();
         plan.conflicts.extend(reused_names.iter().map(|name| {
             format!(
                 "these changes belong to an earlier namespace named {name}, which had a different UID. Undoing them would expose the earlier namespace's objects to users of the current one and apply the earlier RoleBindings there. Delete the current namespace first, unless both namespaces have the same users"
@@ -299,6 +299,9 @@ impl Planner<'_> {
         let text = match (replaced, volume.as_ref().is_some_and(Volume::is_lost)) {
             (true, true) => {
                 return Ok(self.omit(key, "was replaced by another claim, and its files cannot be restored"));
+            }
+            (true, false) if self.plan.earlier_namespace => {
+                return Ok(self.omit(key, "was replaced by a claim in a new namespace with the same name"));
             }
             (true, false) => "was replaced by a claim with a different volume: stop its workload, delete the new claim",
             (false, true) => {

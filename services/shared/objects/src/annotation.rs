@@ -62,6 +62,10 @@ pub const BETA_IS_DEFAULT_STORAGE_CLASS: &str = "storageclass.beta.kubernetes.io
 pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 /// On a node: where its kubelet keeps the folders of local volumes.
 pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
+/// On a node: the layouts of built-in volumes that it supports, and its space for them, in JSON.
+pub const VOLUME_SUPPORT: &str = "forestay.dev/volume-support";
+/// On a replicated volume: the record that decides which copy may be used, in JSON.
+pub const REPLICATION: &str = "forestay.dev/replication";
 /// Of a claim and its built-in volume: the deleted volume of a claim of the same name, whose files it begins with.
 pub const RESTORE_VOLUME: &str = "forestay.dev/restore-volume";
 /// On a built-in volume: the target node of an unfinished `forestay restore --to-node`.

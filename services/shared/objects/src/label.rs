@@ -72,6 +72,8 @@ pub const WIREGUARD_RELAY: &str = "node-restriction.kubernetes.io/wireguard-rela
 // Volumes and containers
 /// The node that has a local volume's folder, or whose kubelet created a container.
 pub const NODE: &str = "forestay.dev/node";
+/// The node that has the second copy of a replicated volume.
+pub const PEER_NODE: &str = "forestay.dev/peer-node";
 
 /// Whether a node may give itself a label of this key: Kubernetes' own are restricted, as workloads are steered by them.
 pub fn is_allowed_for_kubelet(key: &str) -> bool {

@@ -1,6 +1,7 @@
 //! PersistentVolumes and their claims: which belong together, which fit, and which nodes reach a volume.
 
 pub mod csi;
+mod layout;
 pub mod moves;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
@@ -23,6 +24,7 @@ use crate::{
     selector::Labels,
 };
 
+pub use self::layout::{Layout, NodeSupport};
 pub use crate::annotation::{
     BETA_STORAGE_CLASS as CLASS_ANNOTATION, BIND_COMPLETED, BOUND_BY_CONTROLLER, PRE_RESIZE_CAPACITY, PROVISIONED_BY,
     SELECTED_NODE,
@@ -62,12 +64,14 @@ pub mod local {
 
     /// The built-in provisioner.
     pub const PROVISIONER: &str = "forestay.dev/local-folder";
-    /// Names of other clusters' built-in provisioners of folders, for manifests that bring their own StorageClass.
-    const ALIASES: &[&str] = &["k8s.io/minikube-hostpath"];
-    pub use crate::{annotation::VOLUME_FOLDERS as FOLDERS, finalizer::VOLUME_FOLDER as FOLDER, label::NODE};
+    pub use crate::{
+        annotation::VOLUME_FOLDERS as FOLDERS,
+        finalizer::VOLUME_FOLDER as FOLDER,
+        label::{NODE, PEER_NODE as PEER},
+    };
 
     pub fn is_provisioner(name: &str) -> bool {
-        name == PROVISIONER || ALIASES.contains(&name)
+        super::Layout::of_provisioner(name).is_some()
     }
 
     /// Whether the built-in provisioner made the volume.
@@ -78,6 +82,12 @@ pub mod local {
     /// The node that has the folder of a volume made by the built-in provisioner.
     pub fn node(volume: &PersistentVolume) -> Option<&str> {
         volume.meta().labels.get(NODE).filter(|_| is_local(volume)).map(String::as_str)
+    }
+
+    /// The node that has, or is to receive, the second copy of a replicated volume.
+    pub fn peer(volume: &PersistentVolume) -> Option<&str> {
+        let peer = volume.meta().labels.get(PEER)?;
+        (super::Layout::of(volume) == super::Layout::Replicated).then_some(peer.as_str())
     }
 
     /// The volume's folder below those of its node. Only its name counts: the node's data may have been moved.

@@ -66,6 +66,10 @@ pub const VOLUME_FOLDERS: &str = "forestay.dev/volumes";
 pub const VOLUME_SUPPORT: &str = "forestay.dev/volume-support";
 /// On a replicated volume: the record that decides which copy may be used, in JSON.
 pub const REPLICATION: &str = "forestay.dev/replication";
+/// On a replicated volume: the cluster id of the store in which its record was last changed.
+pub const REPLICATION_STORE: &str = "forestay.dev/replication-store";
+/// On a volume: the record that an update removed on purpose.
+pub const REPLICATION_DISCARDED: &str = "forestay.dev/replication-discarded";
 /// Of a claim and its built-in volume: the deleted volume of a claim of the same name, whose files it begins with.
 pub const RESTORE_VOLUME: &str = "forestay.dev/restore-volume";
 /// On a built-in volume: the target node of an unfinished `forestay restore --to-node`.

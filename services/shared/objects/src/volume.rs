@@ -90,6 +90,11 @@ pub mod local {
         (super::Layout::of(volume) == super::Layout::Replicated).then_some(peer.as_str())
     }
 
+    /// The volume's [`node`] and [`peer`].
+    pub fn holders(volume: &PersistentVolume) -> impl Iterator<Item = &str> {
+        node(volume).into_iter().chain(peer(volume))
+    }
+
     /// The volume's folder below those of its node. Only its name counts: the node's data may have been moved.
     pub fn folder(volume: &PersistentVolume, folders: &Path) -> Option<PathBuf> {
         let source = volume.spec.as_ref()?.persistent_volume_source.as_ref()?.local.as_ref()?;

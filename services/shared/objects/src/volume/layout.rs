@@ -89,7 +89,9 @@ impl NodeSupport {
             return None;
         }
         let unsupported = |why: &str| Some(format!("does not support {} volumes: {why}", layout.class()));
-        let Some(support) = support else { return unsupported("upgrade its kubelet") };
+        let Some(support) = support else {
+            return unsupported("it needs Forestay 0.5 or later, with a real container runtime");
+        };
         let replicated_error = support.replicated_error.as_ref().filter(|_| layout == Layout::Replicated);
         if let Some(why) = support.sized_error.as_ref().or(replicated_error) {
             return unsupported(why);

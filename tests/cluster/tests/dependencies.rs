@@ -35,6 +35,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("website-operator", &[]),
     ("store-bench", &["proto"]),
     ("objects", &["proto"]),
+    ("volume-record", &["objects", "proto", "volume-protocol"]),
     ("model", &["objects", "proto"]),
     ("user-files", &["objects"]),
     ("user-time", &["proto"]),
@@ -119,6 +120,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "objects",
             "process-runtime",
             "proto",
+            "volume-record",
         ],
     ),
     (
@@ -134,6 +136,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "objects",
             "process-runtime",
             "proto",
+            "volume-record",
         ],
     ),
     (
@@ -169,10 +172,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "scheduler",
             "shell-command",
             "user-time",
+            "volume-record",
         ],
     ),
     ("console", &["api-client", "diagnosis", "objects", "proto", "subprocess"]),
-    ("controllers", &["api-client", "controller-runtime", "objects", "process-runtime", "proto"]),
+    (
+        "controllers",
+        &["api-client", "controller-runtime", "objects", "process-runtime", "proto", "user-time", "volume-record"],
+    ),
     ("health", &["api-client", "objects", "process-runtime", "proto", "shell-command"]),
     ("kubelet-history", &["files", "kubelet-host", "objects", "proto"]),
     (
@@ -324,6 +331,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "process-runtime",
             "proto",
             "raft-store",
+            "volume-record",
         ],
     ),
     (
@@ -346,6 +354,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "shell-command",
             "user-files",
             "user-time",
+            "volume-record",
         ],
     ),
     (
@@ -440,6 +449,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "proto",
             "user-files",
             "user-time",
+            "volume-record",
         ],
     ),
     ("simulation", &["api-client", "apiserver", "controllers", "objects", "process-runtime", "proto", "scheduler"]),

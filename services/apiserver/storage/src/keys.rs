@@ -19,6 +19,8 @@ pub const FRONT_PROXY: &str = "/registry/forestay/front-proxy";
 pub const REVOCATIONS: &str = "/registry/forestay/revocations/";
 /// Prefix of the records of leaders' terms, one key for each fenced Lease.
 pub const TERMS: &str = "/registry/forestay/terms/";
+/// Prefix of the names of the built-in StorageClasses that were created.
+pub const CREATED_STORAGE_CLASSES: &str = "/registry/forestay/created/storageclasses/";
 /// Says that the first StorageClass was created, or is not wanted.
 pub const STORAGE_CLASS_CREATED: &str = "/registry/forestay/created/storageclasses/standard";
 /// Coordinates compaction; kube-apiserver uses the same key.

@@ -261,10 +261,19 @@ impl Objects {
 
     /// The store's newest revision, confirmed by a quorum.
     pub async fn revision(&self) -> Result<i64> {
+        Ok(self.header().await?.revision)
+    }
+
+    /// The store's id, which a restore or recovery changes.
+    pub async fn cluster_id(&self) -> Result<u64> {
+        Ok(self.header().await?.cluster_id)
+    }
+
+    async fn header(&self) -> Result<proto::etcdserverpb::ResponseHeader> {
         let request =
             RangeRequest { key: Bytes::from_static(b"\0"), count_only: true, limit: 1, ..RangeRequest::default() };
         let answer = self.store.range(request).await.map_err(store_error)?;
-        Ok(answer.header.map_or(0, |header| header.revision))
+        Ok(answer.header.unwrap_or_default())
     }
 
     /// Writes one object if nothing conflicts.

@@ -42,7 +42,7 @@ pub struct ApiOptions {
     pub authentication: AuthenticationOptions,
     /// Who decides what users may do, in this order.
     pub authorization_modes: Vec<Mode>,
-    /// Whether a new cluster gets the StorageClass `standard`.
+    /// Whether the cluster gets the built-in StorageClasses.
     pub default_storage_class: bool,
     /// The admission rule DenyServiceExternalIPs: Services get no new `externalIPs`.
     pub denies_external_ips: bool,

@@ -9,7 +9,7 @@ use tracing::{debug, warn};
 
 use crate::{
     caches::{self, CacheObserver},
-    controllers::{api_services, bootstrap, service_addresses, stored_defaults},
+    controllers::{api_services, bootstrap, restored_volumes, service_addresses, stored_defaults},
     handlers::Api,
     history::prune,
 };
@@ -35,6 +35,8 @@ pub fn start<'a>(api: &'a Arc<Api>, tasks: &'a Tasks, observers: Vec<Arc<dyn Cac
         tasks.spawn("bootstrap", bootstrap::run(api.clone()));
         let own = api.clone();
         tasks.spawn("stored defaults", async move { stored_defaults::run(&own).await });
+        let own = api.clone();
+        tasks.spawn("restored volumes", async move { restored_volumes::run(&own).await });
         let own = api.clone();
         tasks.spawn("service addresses", async move { service_addresses::run(&own).await });
         tasks.spawn("aggregation", api_services::run(api.clone()));

@@ -25,6 +25,7 @@ mod runtime_class;
 pub mod service_account;
 mod storage;
 pub mod topology;
+mod volume_replication;
 mod volume_restore;
 
 use apiserver_kinds::AnyObject;
@@ -73,6 +74,7 @@ pub const AUTHORIZING: &[Rule] = &[
     rule!("NodeNetwork", node_network::applies, Validate(node_network::validate)),
     rule!("RoleEscalation", role_escalation::applies, Validate(role_escalation::validate)),
     rule!("PolicyParamAccess", param_access::applies, Validate(param_access::validate)),
+    rule!("VolumeReplication", volume_replication::applies, Mutate(volume_replication::admit)),
     rule!("VolumeRestore", volume_restore::applies, Validate(volume_restore::validate)),
     rule!("DenyServiceExternalIPs", deny_external_ips::applies, Validate(deny_external_ips::validate)),
     rule!("CertificateRequester", created::<Csr>, Mutate(certificate_requester::admit)),

@@ -64,17 +64,22 @@ fn forbidden_growth(
     )
 }
 
-/// Whether an update of a volume says nothing but that its folder on this node was made or deleted.
+/// Whether an update of a volume says nothing but that its folder on this node was made or deleted, apart from the
+/// fields that the rule VolumeReplication checks or overwrites.
 pub(super) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, node: &str) -> bool {
     let others = |volume: &PersistentVolume| {
         let finalizers = volume.meta().finalizers.iter().filter(|name| *name != local::FOLDER);
         finalizers.cloned().collect::<Vec<_>>()
     };
+    let mut new = new.clone();
+    if volume_record::text(old).is_some() {
+        volume_record::keep_record_and_location(&mut new, old);
+    }
     let (is, was) = (new.meta(), old.meta());
-    local::node(old) == Some(node)
+    (local::node(old) == Some(node) || (local::peer(old) == Some(node) && is.finalizers == was.finalizers))
         && new.spec == old.spec
         && (&is.labels, &is.annotations, &is.owner_references) == (&was.labels, &was.annotations, &was.owner_references)
-        && others(new) == others(old)
+        && others(&new) == others(old)
 }
 
 #[cfg(test)]

@@ -69,8 +69,8 @@ struct Relations {
 struct Volume {
     /// Namespace and name.
     claim: Option<(String, String)>,
-    /// The node that has the volume's folder.
-    folder: Option<String>,
+    /// The nodes that store a built-in volume.
+    holders: Vec<String>,
     secrets: Vec<(String, String)>,
 }
 
@@ -151,7 +151,11 @@ impl NodeGraph {
     /// Whether the volume's folder is on the node. Also true for an unknown volume: it may be new, and a kubelet that
     /// releases one which is gone has to learn that, not that it lacks a right.
     pub fn may_keep_folder(&self, node: &str, volume: &str) -> bool {
-        self.relations.read().volumes.get(volume).is_none_or(|volume| volume.folder.as_deref() == Some(node))
+        self.relations
+            .read()
+            .volumes
+            .get(volume)
+            .is_none_or(|volume| volume.holders.iter().any(|holder| holder == node))
     }
 
     /// Whether a VolumeAttachment or ResourceSlice is of this node.
@@ -290,11 +294,12 @@ impl Relations {
         };
         let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
         let claim = claim.map(|claim| (claim.namespace.clone(), claim.name.clone()));
-        let (secrets, folder) = (secrets_of_volume(&volume), local::node(&volume).map(str::to_owned));
+        let secrets = secrets_of_volume(&volume);
+        let holders = local::holders(&volume).map(str::to_owned).collect();
         for secret in &secrets {
             self.secrets_of_volumes.entry(secret.clone()).or_default().insert(name.to_owned());
         }
-        self.volumes.insert(name.to_owned(), Volume { claim, folder, secrets });
+        self.volumes.insert(name.to_owned(), Volume { claim, holders, secrets });
     }
 
     fn is_used(&self, node: &str, used: &UsedObject) -> bool {
@@ -307,6 +312,6 @@ impl Relations {
             let kind = UsedKind::PersistentVolumeClaim;
             self.is_used(node, &UsedObject { kind, namespace: namespace.clone(), name: name.clone() })
         };
-        volume.folder.as_deref() == Some(node) || volume.claim.as_ref().is_some_and(uses_claim)
+        volume.holders.iter().any(|holder| holder == node) || volume.claim.as_ref().is_some_and(uses_claim)
     }
 }

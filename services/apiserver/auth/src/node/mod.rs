@@ -98,7 +98,9 @@ fn claim(graph: &NodeGraph, node: &str, request: &Attributes<'_>) -> Result<Deci
 
 fn volume(graph: &NodeGraph, node: &str, request: &Attributes<'_>) -> Result<Decision, String> {
     // A kubelet makes and deletes the folders of the volumes that are labelled with its node.
-    if matches!(request.verb, "list" | "watch") && request.selects_label(local::NODE, node) {
+    if matches!(request.verb, "list" | "watch")
+        && (request.selects_label(local::NODE, node) || request.selects_label(local::PEER, node))
+    {
         return Ok(Decision::Allow);
     }
     // It reports that such a folder exists or is deleted. NodeRestriction compares the volumes.

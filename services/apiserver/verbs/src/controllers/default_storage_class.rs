@@ -1,10 +1,10 @@
-//! The StorageClass `standard`, which new clusters begin with: claims get folders on the node of their first pod.
+//! A StorageClass for each layout of built-in volumes. `standard` is the default.
 //!
-//! It is created once in the life of a cluster. Users may change, replace or delete it.
+//! Each is created once in the life of a cluster. Users may change, replace or delete it.
 
 use apiserver_request::status_error::{Result, StatusError};
-use apiserver_storage::{keys::STORAGE_CLASS_CREATED, store_error};
-use objects::volume::{IS_DEFAULT_CLASS, WAIT_FOR_FIRST_CONSUMER, is_default_class, local};
+use apiserver_storage::{keys::CREATED_STORAGE_CLASSES, store_error};
+use objects::volume::{IS_DEFAULT_CLASS, Layout, WAIT_FOR_FIRST_CONSUMER, is_default_class};
 use proto::{
     Kind, Resource,
     etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request},
@@ -13,38 +13,44 @@ use proto::{
 
 use crate::handlers::Api;
 
-const NAME: &str = "standard";
-
 /// # Errors
 /// If the store does not answer.
 pub(crate) async fn create_once(api: &Api) -> Result<()> {
-    if !api.objects.keys(STORAGE_CLASS_CREATED).await?.is_empty() {
-        return Ok(());
+    let created = api.objects.keys(CREATED_STORAGE_CLASSES).await?;
+    for layout in Layout::ALL {
+        let marker = format!("{CREATED_STORAGE_CLASSES}{}", layout.class());
+        if !created.contains(&marker) {
+            create(api, layout, marker).await?;
+        }
     }
+    Ok(())
+}
+
+async fn create(api: &Api, layout: Layout, marker: String) -> Result<()> {
     let registered =
         &*api.catalog.find(StorageClass::GROUP, StorageClass::PLURAL).ok_or_else(StatusError::unknown_resource)?;
     // An earlier version stored classes, and had none of its own.
     let has_default = api.admission.cache().list::<StorageClass>("").iter().any(|class| is_default_class(class));
-    match api.create_object(registered, Box::new(class(!has_default)), false).await {
+    match api.create_object(registered, Box::new(class(layout, !has_default && !layout.is_image())), false).await {
         Ok(_) => {}
         Err(error) if error.reason() == "AlreadyExists" => {}
         Err(error) => return Err(error),
     }
-    let put = PutRequest { key: STORAGE_CLASS_CREATED.into(), value: NAME.into(), ..PutRequest::default() };
+    let put = PutRequest { key: marker.into(), value: layout.class().into(), ..PutRequest::default() };
     let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
     api.objects.store().txn(TxnRequest { success, ..TxnRequest::default() }).await.map_err(store_error)?;
     Ok(())
 }
 
-fn class(is_default: bool) -> StorageClass {
+fn class(layout: Layout, is_default: bool) -> StorageClass {
     let mut class = StorageClass {
-        provisioner: local::PROVISIONER.to_owned(),
+        provisioner: layout.provisioner().to_owned(),
         reclaim_policy: Some("Delete".to_owned()),
         volume_binding_mode: Some(WAIT_FOR_FIRST_CONSUMER.to_owned()),
         allow_volume_expansion: Some(true),
         ..StorageClass::default()
     };
-    class.meta_mut().name = NAME.to_owned();
+    class.meta_mut().name = layout.class().to_owned();
     if is_default {
         class.meta_mut().annotations.insert(IS_DEFAULT_CLASS[0].to_owned(), "true".to_owned());
     }

@@ -15,7 +15,7 @@ use super::{
     lineage::Visibility,
     node_files::Listings,
     read::encoded,
-    record::{deleted_object, unpack},
+    record::{deleted_object, parts_of, unpack},
     recreate::Volume,
 };
 use crate::Api;
@@ -115,8 +115,16 @@ impl Api {
         }
         let key = ObjectKey::new("", "", "persistentvolumes", name);
         let info = self.find("", &key.plural).ok_or_else(StatusError::unknown_resource)?;
+        // A terminating volume can still fail over.
+        let mut last_node = None;
         for row in self.rows_of(&key, revision).await?.iter().rev() {
-            if let Some(deleted) = deleted_object(&self.change_of(row).await?) {
+            let change = self.change_of(row).await?;
+            let [_, after] = parts_of(&change);
+            last_node = last_node.or(after["metadata"]["labels"][local::NODE].as_str().map(Value::from));
+            if let Some(mut deleted) = deleted_object(&change) {
+                if let Some(node) = last_node {
+                    deleted["metadata"]["labels"][local::NODE] = node;
+                }
                 return Ok(PersistentVolume::decode(encoded(info, &deleted)?.raw).ok().map(|volume| (volume, false)));
             }
         }

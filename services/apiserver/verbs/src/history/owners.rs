@@ -11,8 +11,14 @@ use proto::{
 use serde_json::{Value, json};
 
 /// Annotations that the history does not record.
-pub const UNDECLARED_ANNOTATIONS: [&str; 3] =
-    [annotation::REVISION, annotation::RESTORED_FROM, gateway::REPORT_ANNOTATION];
+pub const UNDECLARED_ANNOTATIONS: [&str; 6] = [
+    annotation::REVISION,
+    annotation::RESTORED_FROM,
+    gateway::REPORT_ANNOTATION,
+    annotation::REPLICATION,
+    annotation::REPLICATION_DISCARDED,
+    annotation::REPLICATION_STORE,
+];
 const APPLY: &str = "Apply";
 const UPDATE: &str = "Update";
 const FIELDS_TYPE: &str = "FieldsV1";

@@ -12,7 +12,7 @@ use apiserver_request::{
 use apiserver_storage::history::{ObjectKey, Row};
 use bytes::Bytes;
 use objects::{
-    gateway, label,
+    annotation, gateway, label,
     meta::{controller_of, is_deleting},
 };
 use prost::Message;
@@ -88,6 +88,11 @@ fn is_recorded(info: &ResourceInfo, meta: &ObjectMeta, user: &str) -> bool {
         resource if MADE_BY_MACHINES.contains(&resource) => is_person(user),
         _ => !is_controller(user),
     }
+}
+
+fn is_replication_step(old: &ObjectMeta, new: &ObjectMeta) -> bool {
+    let [old, new] = [old, new].map(|meta| meta.annotations.get(annotation::REPLICATION));
+    new.is_some() && old != new
 }
 
 /// What people declare of an encoded object without resourceVersion. It lacks apiVersion and kind.
@@ -190,6 +195,14 @@ impl Api {
             return Ok(None);
         }
         let object = ObjectKey::new(&meta.namespace, &info.resource.group, &info.resource.plural, &meta.name);
+        // The undo of a claim needs the last owner of its volume, even if that changed after the volume's deletion began.
+        if object.is("", "persistentvolumes")
+            && !terminating
+            && is_controller(&state.user)
+            && old.zip(new).is_some_and(|(old, new)| is_replication_step(old.meta, new.meta))
+        {
+            return Ok(None);
+        }
         let (operation, (before, after)) = match (old, new) {
             (Some(old), Some(new)) => {
                 (Operation::Update, difference(&declared(info, old.raw)?, &declared(info, new.raw)?))

@@ -16,6 +16,7 @@ mod object_counts;
 mod policies;
 mod quotas;
 mod recent_pods;
+mod replicated_volumes;
 mod services;
 mod splicing;
 mod storage;

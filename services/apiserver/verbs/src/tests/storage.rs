@@ -17,13 +17,15 @@ fn claim(size: &str) -> PersistentVolumeClaim {
 }
 
 #[tokio::test]
-async fn the_first_storage_class_stays_deleted() {
+async fn built_in_storage_classes_stay_deleted() {
     let cluster = cluster().await;
-    let class = cluster.get::<StorageClass>("", "standard").await.unwrap();
-    assert!(objects::volume::is_default_class(&class));
-    cluster.delete::<StorageClass>("", "standard", DeleteOptions::default()).await.unwrap();
-    crate::controllers::default_storage_class::create_once(cluster.api()).await.unwrap();
-    assert_eq!(cluster.get::<StorageClass>("", "standard").await.unwrap_err().code(), 404);
+    for name in ["standard", "sized", "replicated"] {
+        let class = cluster.get::<StorageClass>("", name).await.unwrap();
+        assert_eq!(objects::volume::is_default_class(&class), name == "standard");
+        cluster.delete::<StorageClass>("", name, DeleteOptions::default()).await.unwrap();
+        crate::controllers::default_storage_class::create_once(cluster.api()).await.unwrap();
+        assert_eq!(cluster.get::<StorageClass>("", name).await.unwrap_err().code(), 404);
+    }
 }
 
 #[tokio::test]

@@ -86,4 +86,4 @@ use servicecidr::ServiceCidrs;
 use statefulset::StatefulSets;
 use storageversionmigrator::StorageMigrations;
 use tokens::TokenSecrets;
-use volumes::{AttributesClasses, Claims, EphemeralClaims, Volumes};
+use volumes::{AttributesClasses, Claims, EphemeralClaims, Replication, Volumes};

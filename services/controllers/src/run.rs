@@ -28,9 +28,9 @@ use crate::{
     AddressRange, AggregatedClusterRoles, Attachments, AttributesClasses, Autoscalers, BootstrapSigner,
     CertificateRequests, Claims, CronJobs, CustomResources, DaemonSets, Deployments, DisruptionBudgets,
     EndpointsOfServices, EphemeralClaims, Garbage, GatewayEndpoints, Jobs, LoadBalancers, Namespaces, Nodes,
-    OrphanedJobPods, PodCertificateCleaner, PodCidrs, PodGarbage, PodResourceClaims, Replicas, ResourceClaims,
-    ResourceQuotas, ServiceAccounts, ServiceCidrs, ServingBundle, StatefulSets, StorageMigrations, TokenSecrets,
-    Volumes,
+    OrphanedJobPods, PodCertificateCleaner, PodCidrs, PodGarbage, PodResourceClaims, Replicas, Replication,
+    ResourceClaims, ResourceQuotas, ServiceAccounts, ServiceCidrs, ServingBundle, StatefulSets, StorageMigrations,
+    TokenSecrets, Volumes,
     catalog::Catalog,
     discovery::{self, ResourceChanges},
     explain_service,
@@ -255,6 +255,7 @@ pub(crate) fn manager(
         )
         .with_client(account("persistent-volume-binder")?, Claims)
         .with_client(account("persistent-volume-binder")?, Volumes)
+        .with_client(account("persistent-volume-binder")?, Replication::default())
         .with_client(account("ephemeral-volume-controller")?, EphemeralClaims)
         .with_client(account("resource-claim-controller")?, PodResourceClaims)
         .with_client(account("resource-claim-controller")?, ResourceClaims)

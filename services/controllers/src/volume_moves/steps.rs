@@ -131,6 +131,11 @@ impl Executor<'_> {
                     && fence_of(volume).is_none()
                     && !is_deleting(volume.meta());
                 ensure!(is_unchanged, "volume {} was changed or deleted during the move", member.volume);
+                ensure!(
+                    volume_record::text(volume).is_none(),
+                    "volume {} is replicated and cannot move",
+                    member.volume
+                );
                 set_fence(volume, Some(&self.record.id()));
                 Ok(())
             })

@@ -10,11 +10,12 @@ use objects::{
     phase,
     resources::Amount,
     volume::{
-        BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, PRE_RESIZE_CAPACITY, SELECTED_NODE, STORAGE, best_match,
-        capacity, claim_class, claims_of, foreign, has_class, is_claimed, is_reserved_for, local, mismatch, requested,
-        waits_for_consumer,
+        BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, Layout, PRE_RESIZE_CAPACITY, SELECTED_NODE, STORAGE,
+        best_match, capacity, claim_class, claims_of, foreign, has_class, is_claimed, is_reserved_for, local, mismatch,
+        requested, waits_for_consumer,
     },
 };
+use process_runtime::clock::later;
 use proto::{
     Kind,
     k8s::{
@@ -23,7 +24,7 @@ use proto::{
     },
 };
 
-use super::provisioner::{CandidateNode, provision};
+use super::provisioner::{CandidateNode, RETRY, obstacles, provision};
 
 /// An event names at most this many of the pods that a claim waits for.
 pub const LISTED_PODS_MAX: usize = 10;
@@ -38,7 +39,7 @@ pub struct Snapshot {
     pub class: Option<Arc<StorageClass>>,
     /// The class it gets where it does not say which one it wants.
     pub default_class: Option<Arc<StorageClass>>,
-    /// The nodes on which a volume for it may be made.
+    /// The nodes on which a volume for it may be made, or on which its image has to grow.
     pub sites: Vec<CandidateNode>,
     /// If it is terminating, enough of its pods to tell whether it is in use. If it is unbound, the first waiting ones.
     pub pods: Vec<Arc<Pod>>,
@@ -62,7 +63,7 @@ pub fn plan(snapshot: &Snapshot) -> Vec<Action> {
     }
     let names_volume = claim.spec.as_ref().is_some_and(|spec| !spec.volume_name.is_empty());
     match volume {
-        _ if is_complete => keep(claim, names_volume, volume.as_deref()),
+        _ if is_complete => keep(snapshot, names_volume),
         None if names_volume => report(claim, phase::claim::PENDING, None, ""),
         None => find_volume(snapshot),
         Some(volume) if is_reserved_for(volume, claim) => bind(claim, volume),
@@ -100,11 +101,12 @@ fn is_in_use(claim: &PersistentVolumeClaim, pod: &Pod) -> bool {
 }
 
 /// A bound claim keeps its volume, and is lost without it.
-fn keep(claim: &PersistentVolumeClaim, names_volume: bool, volume: Option<&PersistentVolume>) -> Vec<Action> {
+fn keep(snapshot: &Snapshot, names_volume: bool) -> Vec<Action> {
+    let (claim, volume) = (&*snapshot.claim, snapshot.volume.as_deref());
     let (reason, message) = match volume {
         Some(volume) if !is_claimed(volume) || is_reserved_for(volume, claim) => {
             let binding = bind(claim, volume);
-            return if binding.is_empty() { grow(claim, volume) } else { binding };
+            return if binding.is_empty() { grow(claim, volume, &snapshot.sites, snapshot.now) } else { binding };
         }
         Some(_) => {
             ("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly".to_owned())
@@ -142,6 +144,9 @@ fn find_volume(snapshot: &Snapshot) -> Vec<Action> {
         return vec![Action::update(&classified).remark(format!("of class {}", default.meta().name))];
     }
     if is_delayed && !claim.meta().annotations.contains_key(SELECTED_NODE) {
+        if let Some(why) = class.as_deref().and_then(|class| obstacles(claim, class, sites)) {
+            return wait(claim, WARNING, "ProvisioningFailed", why);
+        }
         let (reason, message) = consumers(pods);
         return wait(claim, NORMAL, reason, message);
     }
@@ -199,8 +204,13 @@ fn bind(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action>
 }
 
 /// A claim that asks for more than its volume has. Local folders have the size of their disk, so only the number
-/// changes.
-fn grow(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
+/// changes. The nodes of an image enlarge it to that number.
+fn grow(
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+    sites: &[CandidateNode],
+    now: Timestamp,
+) -> Vec<Action> {
     let wanted = requested(claim);
     let reported = claim.status.as_ref().and_then(|status| status.capacity.get(STORAGE)).and_then(Amount::of);
     // Other volumes are still expanding until the claim's status has the new size.
@@ -210,6 +220,10 @@ fn grow(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action>
     if !local::is_local(volume) {
         let message = "waiting for an external controller to expand this PVC";
         return vec![Action::event(claim, NORMAL, "ExternalExpanding", message)];
+    }
+    let added = wanted.value().saturating_sub(capacity(volume).value());
+    if let Some(why) = sites.iter().find_map(|site| site.obstacle(Layout::of(volume), added)) {
+        return vec![Action::event(claim, WARNING, "VolumeResizeFailed", why), Action::WakeAt(later(now, RETRY))];
     }
     let mut grown = volume.clone();
     let capacity = &mut grown.spec.get_or_insert_default().capacity;
@@ -224,7 +238,9 @@ fn report(claim: &PersistentVolumeClaim, phase: &str, volume: Option<&Persistent
     let mut status =
         PersistentVolumeClaimStatus { phase: phase.to_owned(), access_modes: offer.access_modes, ..before.clone() };
     // Whoever else expands a bound volume reports the new capacity, once the file system has it.
-    if before.phase != phase || volume.is_some_and(local::is_local) {
+    if let Some(image) = volume.filter(|volume| before.phase == phase && Layout::of(volume).is_image()) {
+        request_node_resize(&mut status, capacity(image));
+    } else if before.phase != phase || volume.is_some_and(local::is_local) {
         status.capacity = offer.capacity;
         // The volume was enlarged while it had no claim. Its file system follows on the node.
         let file_system = volume.and_then(|volume| volume.meta().annotations.get(PRE_RESIZE_CAPACITY));
@@ -239,6 +255,17 @@ fn report(claim: &PersistentVolumeClaim, phase: &str, volume: Option<&Persistent
     }
     let remark = [phase, remark].into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     vec![Action::update_status(&PersistentVolumeClaim { status: Some(status), ..claim.clone() }).remark(remark)]
+}
+
+/// Asks the kubelet to enlarge an image and its file system, unless they have this size.
+fn request_node_resize(status: &mut PersistentVolumeClaimStatus, size: Amount) {
+    let [present, allocated] =
+        [&status.capacity, &status.allocated_resources].map(|sizes| sizes.get(STORAGE).and_then(Amount::of));
+    let is_requested = allocated == Some(size) && status.allocated_resource_statuses.contains_key(STORAGE);
+    if present < Some(size) && !is_requested {
+        status.allocated_resources.insert(STORAGE.to_owned(), size.quantity());
+        status.allocated_resource_statuses.insert(STORAGE.to_owned(), "NodeResizePending".to_owned());
+    }
 }
 
 /// Nothing can be done now: people are told what is waited for.

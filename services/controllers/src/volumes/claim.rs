@@ -6,8 +6,8 @@ use api_client::Reflector;
 use controller_runtime::{Action, Controller, Key, Watches};
 use jiff::Timestamp;
 use objects::volume::{
-    BIND_COMPLETED, SELECTED_NODE, claim_class, claims_of, default_class, fits, has_class, is_claimed, local,
-    volume_class, waits_for_consumer,
+    BIND_COMPLETED, Layout, SELECTED_NODE, capacity, claim_class, claims_of, default_class, fits, has_class,
+    is_claimed, local, requested, volume_class, waits_for_consumer,
 };
 use proto::{
     Kind,
@@ -18,7 +18,7 @@ use proto::{
 };
 
 use super::{
-    BY_CLAIM, BY_NODE, BY_USAGE, Usage,
+    BY_CLAIM, BY_NODE, BY_USAGE, UNALLOCATED, Usage,
     binder::{LISTED_PODS_MAX, Snapshot, plan},
     claim_ref, first_pods, index_volumes, map_pods,
     provisioner::CandidateNode,
@@ -93,11 +93,19 @@ impl Controller for Claims {
                 candidates.extend(volumes.by_index(UNBOUND, claim_class(&claim)));
             }
         }
+        let volume = volumes.get("", &name).filter(|_| !name.is_empty());
+        let sites = match volume.as_deref() {
+            Some(volume) if Layout::of(volume).is_image() && requested(&claim) > capacity(volume) => {
+                let nodes = local::holders(volume).filter_map(|node| caches.cache::<Node>().get("", node));
+                nodes.map(|node| site(caches, node, Layout::of(volume))).collect()
+            }
+            _ => class.as_deref().map(|class| sites(caches, &claim, class)).unwrap_or_default(),
+        };
         Some(Snapshot {
-            volume: volumes.get("", &name).filter(|_| !name.is_empty()),
+            volume,
             candidates,
             default_class: if has_class(&claim) { None } else { default_class(&classes.list()).cloned() },
-            sites: class.as_deref().map(|class| sites(caches, &claim, class)).unwrap_or_default(),
+            sites,
             class,
             pods: pods(caches, &claim),
             claim,
@@ -153,15 +161,22 @@ fn folders(node: &Node) -> Option<&String> {
 
 /// The nodes on which a local volume for the claim may be made: the selected one, or all where nobody selects any.
 fn sites(caches: &Reflector, claim: &PersistentVolumeClaim, class: &StorageClass) -> Vec<CandidateNode> {
-    if !is_unbound(claim) || !local::is_provisioner(&class.provisioner) {
+    let Some(layout) = Layout::of_provisioner(&class.provisioner).filter(|_| is_unbound(claim)) else {
         return Vec::new();
-    }
-    let (nodes, volumes) = (caches.cache::<Node>(), caches.cache::<PersistentVolume>());
+    };
+    let nodes = caches.cache::<Node>();
     let nodes: Vec<Arc<Node>> = match claim.meta().annotations.get(SELECTED_NODE) {
         Some(selected) => nodes.get("", selected).into_iter().collect(),
-        None if waits_for_consumer(class) => Vec::new(),
+        None if waits_for_consumer(class) && !layout.is_image() => Vec::new(),
         None => nodes.list(),
     };
-    let site = |node: Arc<Node>| CandidateNode { volumes: volumes.count_by_index(BY_NODE, &node.meta().name), node };
-    nodes.into_iter().map(site).collect()
+    nodes.into_iter().map(|node| site(caches, node, layout)).collect()
+}
+
+pub(super) fn site(caches: &Reflector, node: Arc<Node>, layout: Layout) -> CandidateNode {
+    let (volumes, name) = (caches.cache::<PersistentVolume>(), &node.meta().name);
+    let promised = if layout.is_image() { volumes.by_index(UNALLOCATED, name) } else { Vec::new() };
+    let promised_bytes =
+        promised.iter().map(|volume| capacity(volume).value().unsigned_abs()).fold(0, u64::saturating_add);
+    CandidateNode { volumes: volumes.count_by_index(BY_NODE, name), promised_bytes, node }
 }

@@ -9,6 +9,7 @@ mod binder;
 mod claim;
 mod ephemeral;
 mod provisioner;
+mod replication;
 mod volume;
 
 use std::sync::Arc;
@@ -16,8 +17,10 @@ use std::sync::Arc;
 use api_client::{Cache, Reflector};
 use controller_runtime::{Key, Watches};
 use objects::{
+    annotation::RESTORE_VOLUME,
+    meta::has_finalizer,
     pod::{is_scheduled, is_terminal},
-    volume::{claims_of, local},
+    volume::{Layout, claims_of, local},
 };
 use proto::{
     Kind,
@@ -27,14 +30,17 @@ use proto::{
 pub use attributes_class::AttributesClasses;
 pub use claim::Claims;
 pub use ephemeral::EphemeralClaims;
+pub use replication::Replication;
 pub use volume::Volumes;
 
 /// The index of volumes by the claim they are reserved for: "namespace/name".
 const BY_CLAIM: &str = "claim";
 /// The index of pods by [`Usage::of`] each of their claims.
 pub const BY_USAGE: &str = "claim usage";
-/// The index of local volumes by the node that has their folder.
+/// The index of local volumes by the nodes that store them.
 const BY_NODE: &str = "node";
+/// The index of volumes by the node that has yet to allocate their image.
+const UNALLOCATED: &str = "unallocated";
 
 /// How a pod uses a claim. Several may apply.
 #[derive(Clone, Copy, Debug)]
@@ -97,13 +103,22 @@ fn is_same_use(before: &Pod, after: &Pod) -> bool {
         && needs_volumes(before) == needs_volumes(after)
 }
 
-/// Keeps [`BY_CLAIM`] and [`BY_NODE`] of volumes.
+/// Keeps [`BY_CLAIM`], [`BY_NODE`] and [`UNALLOCATED`] of volumes.
 fn index_volumes(watches: Watches) -> Watches {
     watches
         .index::<PersistentVolume>(BY_CLAIM, |volume| {
             claim_ref(volume).map(|claim| format!("{}/{}", claim.namespace, claim.name)).into_iter().collect()
         })
-        .index::<PersistentVolume>(BY_NODE, |volume| local::node(volume).map(str::to_owned).into_iter().collect())
+        .index::<PersistentVolume>(BY_NODE, |volume| local::holders(volume).map(str::to_owned).collect())
+        .index::<PersistentVolume>(UNALLOCATED, |volume| {
+            let exists =
+                has_finalizer(volume.meta(), local::FOLDER) || volume.meta().annotations.contains_key(RESTORE_VOLUME);
+            local::node(volume)
+                .filter(|_| !exists && Layout::of(volume).is_image())
+                .map(str::to_owned)
+                .into_iter()
+                .collect()
+        })
 }
 
 /// The claim that a volume is reserved for.

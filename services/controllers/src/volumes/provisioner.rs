@@ -11,8 +11,8 @@ use objects::{
     annotation::RESTORE_VOLUME,
     condition,
     volume::{
-        BOUND_BY_CONTROLLER, FILESYSTEM, PROVISIONED_BY, SELECTED_NODE, STORAGE, STORAGE_PROVISIONER, claim_class,
-        is_in_topology, local, requested,
+        BOUND_BY_CONTROLLER, FILESYSTEM, Layout, NodeSupport, PROVISIONED_BY, SELECTED_NODE, STORAGE,
+        STORAGE_PROVISIONER, claim_class, is_in_topology, local, requested,
     },
 };
 use process_runtime::clock::later;
@@ -24,10 +24,12 @@ use proto::{
     },
 };
 
+use super::replication::{REBUILD_AFTER, rebuild_after};
+
 /// Provisioners of Kubernetes' own begin like this; there are none left.
 const IN_TREE: &str = "kubernetes.io/";
 /// A claim that no node can hold is looked at again after this time.
-const RETRY: SignedDuration = SignedDuration::from_secs(10);
+pub const RETRY: SignedDuration = SignedDuration::from_secs(10);
 
 /// A node on which a volume may be made.
 #[derive(Clone, Debug)]
@@ -35,6 +37,29 @@ pub struct CandidateNode {
     pub node: Arc<Node>,
     /// Local volumes that it has.
     pub volumes: usize,
+    /// The size of the images that it has yet to allocate.
+    pub promised_bytes: u64,
+}
+
+impl CandidateNode {
+    /// Why the node cannot take `bytes` more of a layout.
+    pub fn obstacle(&self, layout: Layout, bytes: i64) -> Option<String> {
+        let bytes = self.promised_bytes.saturating_add(bytes.unsigned_abs());
+        let why = NodeSupport::obstacle(NodeSupport::of(&self.node).as_ref(), layout, bytes)?;
+        Some(format!("node {} {why}", self.node.meta().name))
+    }
+
+    fn obstacle_for(&self, claim: &PersistentVolumeClaim, class: &StorageClass) -> Option<String> {
+        self.obstacle(Layout::of_provisioner(&class.provisioner)?, requested(claim).value())
+    }
+}
+
+/// The reasons of the first few nodes, if no node can hold the claim's volume.
+pub fn obstacles(claim: &PersistentVolumeClaim, class: &StorageClass, sites: &[CandidateNode]) -> Option<String> {
+    let mut reasons = sites.iter().map(|site| site.obstacle_for(claim, class)).collect::<Option<Vec<_>>>()?;
+    reasons.sort();
+    reasons.truncate(3);
+    (!reasons.is_empty()).then(|| reasons.join("; "))
 }
 
 /// Makes a volume for a claim, or asks the provisioner of its class to.
@@ -59,13 +84,27 @@ pub fn provision(
     }
     let site = match claim.meta().annotations.get(SELECTED_NODE) {
         Some(selected) => match sites.first() {
-            Some(site) => Some(site),
-            None => return reschedule(claim, selected),
+            // Only this node has the files of the deleted volume, and they need no more space.
+            Some(site) if claim.meta().annotations.contains_key(RESTORE_VOLUME) => Some(site),
+            Some(site) => match site.obstacle_for(claim, class) {
+                Some(why) => return reschedule(claim, why),
+                None => Some(site),
+            },
+            // Another node may have kept a stale copy.
+            None if claim.meta().annotations.contains_key(RESTORE_VOLUME)
+                && class.provisioner == Layout::Replicated.provisioner() =>
+            {
+                return fail(format!(
+                    "node {selected} had the current copy, but no longer exists: rejoin it, or see `stay volume list` for older copies"
+                ));
+            }
+            None => return reschedule(claim, format!("Failed to get target node: node {selected:?} not found")),
         },
-        None => choose(sites, class),
+        None => choose(sites, claim, class),
     };
     let Some(site) = site else {
-        let mut actions = fail("no ready node can host the volume".to_owned());
+        let mut actions =
+            fail(obstacles(claim, class, sites).unwrap_or_else(|| "no ready node can host the volume".to_owned()));
         actions.push(Action::WakeAt(later(now, RETRY)));
         return actions;
     };
@@ -123,18 +162,23 @@ fn unsupported(claim: &PersistentVolumeClaim, class: &StorageClass) -> Option<St
         return Some(format!("{why} {:?} has mount options [{options}]", class.meta().name));
     }
     let parameters: Vec<&str> = class.parameters.keys().map(String::as_str).collect();
+    if class.provisioner == Layout::Replicated.provisioner() {
+        let unknown = parameters.iter().find(|key| **key != REBUILD_AFTER);
+        let unknown = unknown.map(|key| format!("{name} accepts only the parameter {REBUILD_AFTER}, not {key}"));
+        return unknown
+            .or_else(|| rebuild_after(class).err().map(|error| format!("invalid parameter {REBUILD_AFTER}: {error}")));
+    }
     // Minikube's provisioner ignores them, and classes that were written for it have some.
-    (!parameters.is_empty() && class.provisioner == local::PROVISIONER).then(|| {
+    (!parameters.is_empty() && Layout::ALL.map(Layout::provisioner).contains(&name.as_str())).then(|| {
         let (class, parameters) = (&class.meta().name, parameters.join(" "));
         format!("{name} does not accept parameters, but StorageClass {class:?} has [{parameters}]")
     })
 }
 
-/// The node that the scheduler selected no longer exists: it has to select again.
-fn reschedule(claim: &PersistentVolumeClaim, selected: &str) -> Vec<Action> {
+/// The node that the scheduler selected cannot hold the volume: it has to select again.
+fn reschedule(claim: &PersistentVolumeClaim, why: String) -> Vec<Action> {
     let mut released = claim.clone();
     released.meta_mut().annotations.remove(SELECTED_NODE);
-    let why = format!("Failed to get target node: node {selected:?} not found");
     vec![
         Action::update(&released).remark("to be scheduled again"),
         Action::event(claim, WARNING, "ProvisioningFailed", why),
@@ -142,13 +186,18 @@ fn reschedule(claim: &PersistentVolumeClaim, selected: &str) -> Vec<Action> {
 }
 
 /// Where nobody waits for a consumer: the ready node with the fewest volumes, the first by name among equal ones.
-fn choose<'a>(sites: &'a [CandidateNode], class: &StorageClass) -> Option<&'a CandidateNode> {
+fn choose<'a>(
+    sites: &'a [CandidateNode],
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+) -> Option<&'a CandidateNode> {
     let can_hold = |site: &&CandidateNode| {
         let is_ready =
             site.node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY));
         let is_open = site.node.spec.as_ref().is_none_or(|spec| !spec.unschedulable);
         let meta = site.node.meta();
-        let is_allowed = is_in_topology(&class.allowed_topologies, &meta.labels);
+        let is_allowed =
+            is_in_topology(&class.allowed_topologies, &meta.labels) && site.obstacle_for(claim, class).is_none();
         is_ready && is_open && is_allowed && meta.annotations.contains_key(local::FOLDERS)
     };
     sites.iter().filter(can_hold).min_by_key(|site| (site.volumes, site.node.meta().name.clone()))

@@ -70,7 +70,7 @@ fn site(name: &str, volumes: usize) -> CandidateNode {
     node.meta_mut().annotations.insert(local::FOLDERS.into(), "/data".into());
     let ready = NodeCondition { r#type: "Ready".into(), status: "True".into(), ..Default::default() };
     condition::set(&mut node.status.get_or_insert_default().conditions, ready, ago(9));
-    CandidateNode { node: Arc::new(node), volumes }
+    CandidateNode { node: Arc::new(node), volumes, promised_bytes: 0 }
 }
 
 fn snapshot(claim: PersistentVolumeClaim) -> binder::Snapshot {
@@ -114,6 +114,33 @@ fn bound(mut claim: PersistentVolumeClaim, mut disk: PersistentVolume) -> (Persi
             other => panic!("{other:?}"),
         }
     }
+}
+
+#[test]
+fn an_image_is_provisioned_only_where_it_fits_or_already_exists() {
+    let sized = class("sized", "forestay.dev/sized", "WaitForFirstConsumer");
+    let creates = |claim: &PersistentVolumeClaim, promised_bytes: u64| {
+        let mut site = CandidateNode { promised_bytes, ..site("n1", 0) };
+        let support = objects::volume::NodeSupport { available_bytes: 1 << 30, ..Default::default() };
+        Arc::make_mut(&mut site.node).meta_mut().annotations.extend([support.annotation()]);
+        super::provisioner::provision(claim, Some(&sized), &[site], now())[0].to_string().starts_with("create")
+    };
+    let mut wanted = claim("data", "sized", "1Gi");
+    wanted.meta_mut().annotations.insert(SELECTED_NODE.into(), "n1".into());
+    assert!(creates(&wanted, 0) && !creates(&wanted, 1));
+    wanted.meta_mut().annotations.insert(objects::annotation::RESTORE_VOLUME.into(), "deleted".into());
+    assert!(creates(&wanted, 1));
+}
+
+#[test]
+fn the_node_reports_the_new_capacity_of_an_image() {
+    let mut image = disk("image", "sized", "1Gi");
+    image.meta_mut().annotations.insert(PROVISIONED_BY.into(), "forestay.dev/sized".into());
+    let (mut wanted, image) = bound(claim("data", "sized", "1Gi"), image);
+    wanted.spec.as_mut().unwrap().resources.as_mut().unwrap().requests = storage("2Gi");
+    let status = bound(wanted, image).0.status.unwrap();
+    assert_eq!(status.allocated_resource_statuses["storage"], "NodeResizePending");
+    assert_eq!((status.capacity, status.allocated_resources), (storage("1Gi"), storage("2Gi")));
 }
 
 #[test]

@@ -88,6 +88,7 @@ pub struct NodeInfo {
     pub ignores_extended_claims: bool,
     /// Such a kubelet makes no folders for built-in claims.
     pub has_stock_kubelet: bool,
+    pub volume_support: Option<Arc<objects::volume::NodeSupport>>,
     pub allocated: Allocated,
     /// `None` until the node's kubelet has reported it.
     pub measured_usage: Option<CpuMemory>,
@@ -124,6 +125,7 @@ impl NodeInfo {
             pods_max: allocatable.and_then(|list| list.get(PODS)).map(Quantity::value).unwrap_or_default(),
             ignores_extended_claims: is_before_0_3(node),
             has_stock_kubelet: objects::node::has_stock_kubelet(node),
+            volume_support: objects::volume::NodeSupport::of(node).map(Arc::new),
             allocated,
             measured_usage,
             images: Arc::new(images.collect()),
@@ -141,6 +143,7 @@ impl NodeInfo {
             || self.pods_max != before.pods_max
             || self.ignores_extended_claims != before.ignores_extended_claims
             || self.has_stock_kubelet != before.has_stock_kubelet
+            || self.volume_support != before.volume_support
         {
             NodeChange::Capacity
         } else {

@@ -7,8 +7,8 @@ use objects::{
     meta::is_deleting,
     phase,
     volume::{
-        NO_PROVISIONER, READ_WRITE_ONCE_POD, SELECTED_NODE, best_match, capacity, claim_class, foreign,
-        has_access_mode, is_bound, is_in_topology, is_reachable, is_reserved_for, requested, volume_class,
+        Layout, NO_PROVISIONER, NodeSupport, READ_WRITE_ONCE_POD, SELECTED_NODE, best_match, capacity, claim_class,
+        foreign, has_access_mode, is_bound, is_in_topology, is_reachable, is_reserved_for, requested, volume_class,
         waits_for_consumer,
     },
 };
@@ -159,6 +159,7 @@ impl<'a> VolumeState<'a> {
     /// Finds a volume on this node for each unbound claim, or the reason why one of them has none.
     pub(crate) fn find_volumes(&self, node: &NodeInfo) -> Result<Vec<ClaimBinding>, Reason<'static>> {
         let mut bindings: Vec<ClaimBinding> = Vec::new();
+        let mut image_bytes = 0;
         for UnboundClaim { key, claim, class, node: selected, candidates } in &self.unbound {
             if selected.is_some_and(|selected| *selected != *node.name) {
                 return Err(Reason::NoVolume);
@@ -173,7 +174,12 @@ impl<'a> VolumeState<'a> {
                 None if self.cache.is_some_and(|cache| !cache.csi.has_storage(claim, class, &node.labels)) => {
                     return Err(Reason::NotEnoughStorage);
                 }
-                None => ClaimVolume::Provisioned,
+                // The space of a claim with a selected node may already be allocated.
+                None if selected.is_some() => ClaimVolume::Provisioned,
+                None => {
+                    image_bytes = add_image(image_bytes, claim, class, node)?;
+                    ClaimVolume::Provisioned
+                }
             };
             bindings.push(ClaimBinding { claim: key.clone(), node: node.name.clone(), volume });
         }
@@ -192,6 +198,24 @@ fn matching_volumes<'a>(
     }
     matching.sort_by_cached_key(|volume| capacity(volume));
     matching
+}
+
+/// Adds the claim's size to the `bytes` of the pod's other new images, if its volume is one and the node can hold them all.
+fn add_image(
+    bytes: u64,
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    node: &NodeInfo,
+) -> Result<u64, Reason<'static>> {
+    let Some(layout) = Layout::of_provisioner(&class.provisioner).filter(|layout| layout.is_image()) else {
+        return Ok(bytes);
+    };
+    let support = node.volume_support.as_deref();
+    if let Some(why) = NodeSupport::obstacle(support, layout, 0) {
+        return Err(Reason::Claim(format!("node {why}")));
+    }
+    let total = bytes.saturating_add(requested(claim).value().unsigned_abs());
+    NodeSupport::obstacle(support, layout, total).map_or(Ok(total), |_| Err(Reason::NotEnoughStorage))
 }
 
 fn can_provision(class: &StorageClass, node: &NodeInfo) -> bool {

@@ -1,5 +1,6 @@
 //! `stay drain`: cordons nodes and evicts their pods, within the disruption budgets.
 
+mod replicas;
 mod volumes;
 
 use std::{
@@ -118,6 +119,11 @@ impl Drain {
 
     async fn drain(&self, session: &Session, node: &ResourceObject, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let name = node.meta()?.name;
+        let awaits_replicas = node.meta()?.annotations.contains_key(objects::annotation::VOLUME_SUPPORT)
+            && !matches!(self.patch_flags.dry_run, DryRun::Client | DryRun::Server);
+        if awaits_replicas {
+            Box::pin(replicas::wait_for_resync(session, &name, self.timeout, streams)).await?;
+        }
         let mut plan = self.plan(session, &name).await?;
         if self.move_volumes && plan.errors.is_empty() {
             Box::pin(volumes::move_all(self, session, &name, streams)).await?;
@@ -142,7 +148,11 @@ impl Drain {
             }
             return Ok(());
         }
-        self.evict_all(session, &plan.evict, streams).await
+        self.evict_all(session, &plan.evict, streams).await?;
+        if awaits_replicas && self.pod_selector.is_empty() {
+            Box::pin(replicas::wait_for_switchover(session, &name, streams)).await?;
+        }
+        Ok(())
     }
 
     async fn plan(&self, session: &Session, node: &str) -> anyhow::Result<Plan> {

@@ -8,7 +8,7 @@ use objects::{
     meta::has_finalizer,
     phase,
     pod::is_terminal,
-    volume::{claims_of, local, moves::Move},
+    volume::{Layout, claims_of, local, moves::Move},
 };
 use proto::{
     Kind as _,
@@ -72,7 +72,7 @@ pub(super) async fn move_all(
             command.run(session, &namespace, streams).await?;
         }
         let volumes = list(session).await?;
-        let left = volumes.iter().filter(|volume| local::node(volume) == Some(node));
+        let left = volumes.iter().filter(|volume| is_fixed_to(volume, node));
         let names = Vec::from_iter(left.map(|volume| volume.meta().name.as_str())).join(", ");
         if !is_dry_run && !names.is_empty() {
             writeln!(
@@ -86,6 +86,11 @@ pub(super) async fn move_all(
         return moving.await;
     }
     tokio::time::timeout(drain.timeout, moving).await.context("timed out; a move that has started continues")?
+}
+
+/// A replicated volume switches to its other copy instead.
+fn is_fixed_to(volume: &PersistentVolume, node: &str) -> bool {
+    local::node(volume) == Some(node) && Layout::of(volume) != Layout::Replicated
 }
 
 async fn list(session: &Session) -> anyhow::Result<Vec<PersistentVolume>> {
@@ -106,7 +111,7 @@ fn movable(volumes: &[PersistentVolume], node: &str, pods: &[Pod], includes_idle
         }
     }
     let mut ordered = BTreeSet::new();
-    for volume in volumes.iter().filter(|volume| local::node(volume) == Some(node)) {
+    for volume in volumes.iter().filter(|volume| is_fixed_to(volume, node)) {
         let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()) else { continue };
         let key = (claim.namespace.clone(), claim.name.clone());
         let is_bound = volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::BOUND);

@@ -59,6 +59,7 @@ impl Adopt {
             Some(volume) => volume.clone(),
             None => new_volume(&client, &claim).await?,
         };
+        volume_record::discard(&mut volume);
         local::set_existing_location(&mut volume, node, format!("{root}/{name}"));
         volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
         let written = if current.is_some() { client.update(&volume).await } else { client.create(&volume).await };

@@ -123,6 +123,7 @@ async fn finish(local: &LocalMachine, client: &Client, request: &Request<'_>, pl
     check_source_is_lost(local, client, &volume, request.node).await?;
     if planned.needs_upload || local::node(&volume) != Some(request.node) {
         set_restored(&mut volume);
+        volume_record::discard(&mut volume);
     }
     local::set_existing_location(&mut volume, &planned.target, format!("{}/{}", planned.root, planned.directory));
     volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
@@ -154,15 +155,17 @@ async fn check_source_is_lost(
     volume: &PersistentVolume,
     target: &str,
 ) -> Result<()> {
-    let Some(source) = local::node(volume).filter(|source| *source != target) else { return Ok(()) };
-    let is_up = match client.get::<Node>("", source).await {
-        Err(error) if error.is_not_found() => false,
-        node => is_ready(&node.with_context(|| format!("cannot get node {source}"))?),
-    };
-    ensure!(
-        !is_up || !has_directory(local, source, local::directory(volume).unwrap_or_default()).await?,
-        "node {source} is ready and still has the claim's files: restore without --to-node, or stop that node first"
-    );
+    let sources: Vec<&str> = local::holders(volume).filter(|source| *source != target).collect();
+    for source in sources {
+        let is_up = match client.get::<Node>("", source).await {
+            Err(error) if error.is_not_found() => false,
+            node => is_ready(&node.with_context(|| format!("cannot get node {source}"))?),
+        };
+        ensure!(
+            !is_up || !has_directory(local, source, local::directory(volume).unwrap_or_default()).await?,
+            "node {source} is ready and still has the claim's files: restore without --to-node, or stop that node first"
+        );
+    }
     Ok(())
 }
 

@@ -19,6 +19,10 @@ pub trait Cluster: Send + Sync + 'static {
     async fn members(&self) -> Result<Members, Status>;
     /// The number of voters, including the witness, and the names of those that cannot vote now.
     async fn probe_voters(&self) -> Result<(usize, Vec<String>), Status>;
+    /// The replicated volumes whose resync a restart would interrupt.
+    async fn resyncing_volumes(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// An effect may be lost or repeated, so the plan must observe its result.
     async fn perform(&self, effect: Self::Effect) -> Result<(), Status>;
     /// Unix time in seconds.

@@ -17,6 +17,8 @@ pub enum Blocked {
     Restarting(String),
     #[error("waiting for {}, because a restart now would break the quorum", .0.join(", "))]
     Quorum(Vec<String>),
+    #[error("waiting for volumes to resync: {}", .0.join(", "))]
+    Resync(Vec<String>),
 }
 
 impl<C: Cluster + ?Sized> Engine<C> {
@@ -36,6 +38,13 @@ impl<C: Cluster + ?Sized> Engine<C> {
             let (voters, silent) = self.cluster.probe_voters().await?;
             if !can_be_spared(voters, silent.len()) {
                 return Ok(Some(Blocked::Quorum(silent)));
+            }
+            // An upgrade waits before it makes a reservation, and rollbacks and repairs must not wait.
+            if machine.is_none() && view.awaits_resyncs() {
+                let volumes = self.cluster.resyncing_volumes().await;
+                if !volumes.is_empty() {
+                    return Ok(Some(Blocked::Resync(volumes)));
+                }
             }
             match self.commit(&view, vec![Write::json(RESTART_LOCK, &json!(own))]).await {
                 Err(Error::Conflict) => {}

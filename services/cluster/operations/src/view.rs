@@ -70,6 +70,11 @@ impl View {
             .then_some(record)
     }
 
+    /// Whether restarts still wait for volumes to resync. Any tenant can cause resyncs, so an operation waits only in its first hour.
+    pub fn awaits_resyncs(&self) -> bool {
+        self.now.saturating_sub(self.record.started) < 3600
+    }
+
     /// The id and name of the master that holds the restart lock. A removed master holds nothing.
     pub fn lock_holder(&self) -> Option<(&String, &String)> {
         self.members.masters.get_key_value(&self.json::<String>(RESTART_LOCK)?)

@@ -84,7 +84,10 @@ impl fmt::Display for Forecast {
         let why = match self.reason {
             None => return out.write_str("would stay up"),
             Some(Reason::Replicas) => {
-                let seconds = self.replaced_after_seconds.unwrap_or_default();
+                let Some(seconds) = self.replaced_after_seconds else {
+                    return out
+                        .write_str("would be interrupted until a new pod has started on the volume's other copy");
+                };
                 return write!(out, "would be interrupted for about {seconds} s, plus the startup time of a new pod");
             }
             Some(Reason::Quorum) => "pods cannot be replaced without a quorum of masters",

@@ -74,7 +74,7 @@ fn of_pod(trial: &Trial<'_>, pod: &Pod, api: Outcome) -> Forecast {
         Some(_) => Forecast {
             outcome: Outcome::Interrupted,
             reason: Some(Reason::Replicas),
-            replaced_after_seconds: timing::eviction_seconds(trial.before, pod),
+            replaced_after_seconds: timing::eviction_seconds(trial.before, pod).filter(|_| !trial.follows_volume(pod)),
         },
     }
 }

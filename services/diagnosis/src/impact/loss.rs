@@ -41,8 +41,15 @@ pub fn run(trial: &mut Trial<'_>, lost: &[String]) -> Availability {
     trial.down.extend(pods.iter().map(|pod| ObjectRef::of(*pod)));
     let evicted = evicted_nodes(trial, lost);
     let mut replaced = Vec::new();
-    for pod in trial.pods_on(&evicted).into_iter().filter(|pod| !is_of_node(pod)) {
+    for pod in pods.into_iter().filter(|pod| !is_of_node(pod)) {
         let node = &spec(pod).node_name;
+        if trial.follows_volume(pod) {
+            replaced.extend(trial.end(pod).then_some(pod));
+            continue;
+        }
+        if !evicted.contains(node) {
+            continue;
+        }
         if timing::eviction_seconds(trial.before, pod).is_none() {
             trial.add(
                 template_owner(pod),

@@ -88,10 +88,12 @@ pub fn of_snapshot(snapshot: &Snapshot, disruption: &Disruption) -> Impact {
     let mut trial = Trial::new(snapshot);
     match disruption {
         Disruption::Drain(nodes) => {
+            volumes::switch_over(&mut trial, nodes);
             drain::run(&mut trial, nodes);
             volumes::note_moves(&mut trial, nodes);
         }
         Disruption::Loss(nodes) => {
+            volumes::switch_over(&mut trial, nodes);
             trial.impact.availability = Some(loss::run(&mut trial, nodes));
             volumes::note_copies(&mut trial, nodes);
         }

@@ -9,13 +9,14 @@ use objects::{
     annotation::CONFIG_MIRROR,
     meta::controller_of,
     pod::{is_live, is_scheduled, spec},
+    volume::claims_of,
 };
 use proto::{
     Kind,
     k8s::{
         apps::v1::{DaemonSet, StatefulSet},
         batch::v1::Job,
-        core::v1::{Node, Pod, Taint},
+        core::v1::{Node, PersistentVolumeClaim, Pod, Taint},
     },
 };
 
@@ -40,6 +41,8 @@ pub struct Trial<'a> {
     pub nodes: Vec<String>,
     /// The claims whose volumes only those nodes can access.
     pub lost_claims: BTreeSet<ObjectRef>,
+    /// The replicated claims whose other copies take over.
+    pub switched_claims: BTreeSet<ObjectRef>,
     /// The pods that have ended, by their Jobs.
     failed: BTreeMap<ObjectRef, BTreeSet<&'a str>>,
     pub impact: Impact,
@@ -62,6 +65,7 @@ impl<'a> Trial<'a> {
             down: BTreeSet::new(),
             nodes: Vec::new(),
             lost_claims: BTreeSet::new(),
+            switched_claims: BTreeSet::new(),
             failed: BTreeMap::new(),
             impact: Impact::default(),
         }
@@ -73,6 +77,12 @@ impl<'a> Trial<'a> {
         if !self.impact.findings.contains(&found) {
             self.impact.findings.push(found);
         }
+    }
+
+    /// Whether the pod is deleted as soon as another node has taken over its volume.
+    pub fn follows_volume(&self, pod: &Pod) -> bool {
+        let claim = |name: &str| ObjectRef::named::<PersistentVolumeClaim>(&pod.meta().namespace, name);
+        claims_of(pod).iter().any(|used| self.switched_claims.contains(&claim(&used.claim)))
     }
 
     /// The pods on these nodes that have not ended.

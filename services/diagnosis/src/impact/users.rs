@@ -76,6 +76,9 @@ pub fn of_local_volumes(trial: &mut Trial<'_>, lost: &[String]) {
         let claim = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
         if let Some(claim) = claim.filter(|_| !reaching.is_empty() && reaching.iter().all(|node| lost.contains(node))) {
             let object = ObjectRef::named::<PersistentVolumeClaim>(&claim.namespace, &claim.name);
+            if trial.switched_claims.contains(&object) {
+                continue;
+            }
             trial.lost_claims.insert(object.clone());
             trial.add(object, true, format!("its files are accessible only from {}", listed(&reaching)));
         }

@@ -9,15 +9,12 @@ use proto::{
 use shell_command::command;
 
 use super::trial::Trial;
-use crate::{
-    report::ObjectRef,
-    snapshot::{Found, Snapshot},
-};
+use crate::{report::ObjectRef, snapshot::Found};
 
-/// Each claim, with the uid of its volume.
-fn claims_on<'a>(snapshot: &'a Snapshot, nodes: &[String]) -> Vec<(ObjectRef, &'a str)> {
+/// Each claim that stays on these nodes, with the uid of its volume.
+fn claims_on<'a>(trial: &Trial<'a>, nodes: &[String]) -> Vec<(ObjectRef, &'a str)> {
     let mut claims = Vec::new();
-    for volume in snapshot.list::<PersistentVolume>("").unwrap_or_default() {
+    for volume in trial.before.list::<PersistentVolume>("").unwrap_or_default() {
         if let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref())
             && volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::BOUND)
             && nodes.iter().any(|node| local::node(volume) == Some(node.as_str()))
@@ -26,11 +23,33 @@ fn claims_on<'a>(snapshot: &'a Snapshot, nodes: &[String]) -> Vec<(ObjectRef, &'
             claims.push((claim, volume.meta().uid.as_str()));
         }
     }
+    claims.retain(|(claim, _)| !trial.switched_claims.contains(claim));
     claims
 }
 
+/// Hands the replicated volumes of these nodes to the peers that are up to date and stay.
+pub fn switch_over(trial: &mut Trial<'_>, nodes: &[String]) {
+    let before = trial.before;
+    for volume in before.list::<PersistentVolume>("").unwrap_or_default() {
+        if let Some(record) = volume_record::read(volume)
+            && record.state == volume_record::State::Paired
+            && nodes.contains(&record.owner)
+            && let Some(peer) = record.peer.as_ref().filter(|peer| !nodes.contains(peer))
+            && let Some(node) = before.get::<Node>("", peer).present()
+            && let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref())
+        {
+            let mut switched = PersistentVolume::clone(volume);
+            volume_record::locate(&mut switched, node);
+            trial.after.put(switched);
+            let claim = ObjectRef::named::<PersistentVolumeClaim>(&claim.namespace, &claim.name);
+            trial.switched_claims.insert(claim.clone());
+            trial.add(claim, false, format!("would switch to its copy on {peer}"));
+        }
+    }
+}
+
 pub fn note_copies(trial: &mut Trial<'_>, lost: &[String]) {
-    let claims = claims_on(trial.before, lost);
+    let claims = claims_on(trial, lost);
     if claims.is_empty() {
         return;
     }
@@ -56,7 +75,7 @@ pub fn note_moves(trial: &mut Trial<'_>, drained: &[String]) {
     {
         return;
     }
-    for (claim, _) in claims_on(trial.before, drained) {
+    for (claim, _) in claims_on(trial, drained) {
         let command = command!("stay volume move {} -n {} --to-node NODE", &claim.name, &claim.namespace);
         trial.add(claim, false, format!("stays on its node, unless you drain with --move-volumes or run `{command}`"));
     }

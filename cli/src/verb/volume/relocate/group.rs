@@ -37,6 +37,10 @@ pub fn group(inventory: &Inventory, pods: &[Pod], namespace: &str, first: &str) 
         let Some((volume, _, directory)) = volume_of(&claim).filter(|found| is_new && found.1 == source) else {
             continue;
         };
+        ensure!(
+            volume_record::text(volume).is_none(),
+            "claim {claim} is replicated: drain node {source} to switch to its other copy"
+        );
         for pod in others.extract_if(.., |pod| claims_of(pod).iter().any(|used| used.claim == claim)) {
             waiting.extend(claims_of(pod).into_iter().filter(|used| !used.is_ephemeral).map(|used| used.claim));
             group.pods.push(pod.clone());

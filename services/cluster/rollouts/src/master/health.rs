@@ -7,8 +7,11 @@ use api_client::Selection;
 use forestay_machine::local_machine::LocalMachine;
 use forestay_membership::status;
 use forestay_pki::certificates::Holder;
-use objects::condition;
-use proto::{Kind, k8s::core::v1::Node};
+use objects::{condition, volume::local::PEER};
+use proto::{
+    Kind,
+    k8s::core::v1::{Node, PersistentVolume},
+};
 use tokio::time::timeout;
 
 use crate::plans::upgrade::{MASTER, NODE};
@@ -41,6 +44,15 @@ async fn cluster_problems(local: &LocalMachine, machines: &[String]) -> Result<V
         nodes.iter().filter(|node| !is_ready(node)).map(|node| format!("{NODE}{}", node.meta().name)).collect();
     problems.extend(machines.iter().filter(|name| unready.contains(*name)).map(|name| format!("{name} is not ready")));
     Ok(problems)
+}
+
+/// `None` if the API does not answer, which a restart may repair.
+pub async fn resyncing_volumes(local: &LocalMachine) -> Option<Vec<String>> {
+    let client = local.client_as(&Holder::Admin).ok()?;
+    let with_peer = Selection { labels: PEER.to_owned(), ..Selection::default() };
+    let (mut volumes, _) = timeout(TIMEOUT, client.list::<PersistentVolume>("", with_peer)).await.ok()?.ok()?;
+    volumes.retain(|volume| volume_record::read(volume).is_some_and(|record| volume_record::is_resyncing(&record)));
+    Some(volumes.iter().map(|volume| volume.meta().name.clone()).collect())
 }
 
 pub fn is_ready(node: &Node) -> bool {

@@ -89,6 +89,10 @@ impl Cluster for LocalMaster {
         Ok((voters.len(), voters.into_iter().filter(|(_, fault)| !fault.is_empty()).map(|(name, _)| name).collect()))
     }
 
+    async fn resyncing_volumes(&self) -> Vec<String> {
+        health::resyncing_volumes(&self.local).await.unwrap_or_default()
+    }
+
     async fn perform(&self, proposal: Box<Proposal>) -> Result<(), Status> {
         let (Proposal { keyring, progress }, directory) = (*proposal, self.local.directories().pki());
         let proposed = async {

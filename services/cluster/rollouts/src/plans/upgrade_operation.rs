@@ -80,6 +80,12 @@ impl Operation<dyn Machines> for RollingUpgrade {
         match plan::step(&upgrade, &observed) {
             next if next == upgrade => Next::Wait([observed.problems, awaited(&upgrade)].concat()),
             next => {
+                if next.switched > upgrade.switched && view.awaits_resyncs() {
+                    let volumes = machines.resyncing_volumes().await;
+                    if !volumes.is_empty() {
+                        return Next::Wait(volumes.iter().map(|name| format!("volume {name} is resyncing")).collect());
+                    }
+                }
                 // A rollback ends even if the lock's holder is lost. The other machines then roll back once they get the lock.
                 let is_overdue = next.phase() == Phase::RollingBack && plan::is_overdue(&upgrade, waited);
                 Next::Step(Step { is_overdue, ..publish(&next) }, None)

@@ -204,7 +204,10 @@ install_deb() {
     apt-get update --quiet || say "Could not update the package lists; using the existing ones"
     # The container runtime is a recommendation, because Docker can replace it.
     DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet --install-recommends --no-remove ${is_downgrade:+--allow-downgrades} \
-        -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$work/$package"
+        -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$work/$package" || return
+    # Installed separately, because it recommends a mail server. Its service is disabled by default.
+    DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet --no-install-recommends --no-remove --no-upgrade \
+        -o DPkg::Lock::Timeout=300 drbd-utils || say "Could not install drbd-utils, which only replicated volumes need"
 }
 
 # The RPM has no OpenPGP signature, but its signed checksum has been verified. Unlike --nogpgcheck, this still checks dependencies.

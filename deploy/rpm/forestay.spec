@@ -14,8 +14,8 @@ Release: 1
 Summary: Kubernetes in Rust
 License: Apache-2.0
 Requires: ca-certificates, conntrack-tools, dbus, (nftables or iptables)
-Recommends: (conmon or docker-ce or moby-engine), (crun or docker-ce or moby-engine), kmod
-Suggests: bash-completion, busybox, e2fsprogs, nfs-utils, qemu-system-x86-core
+Recommends: (conmon or docker-ce or moby-engine), (crun or docker-ce or moby-engine), device-mapper, e2fsprogs, kmod
+Suggests: bash-completion, busybox, drbd-utils, nfs-utils, qemu-system-x86-core
 
 %description
 An API server, scheduler, controllers, kubelet and service proxy in one binary,

@@ -10,7 +10,7 @@ use forestay_config::{
     settings::{ProxyChoice, Settings, choose_runtime},
 };
 use forestay_rollouts::shared_settings::Machine;
-use kubelet::{PodNetwork, RuntimeChoice};
+use kubelet::{PodNetwork, RuntimeChoice, volume_data::images};
 use objects::route_conflict::ClusterRange;
 use preflight::{
     Finding, Severity,
@@ -136,11 +136,21 @@ fn check_node(settings: &Settings) -> Vec<Finding> {
     findings.extend(check_privileges(settings, needs));
     if settings.runtime.runs_containers() {
         findings.extend(preflight::node::check(&facts, needs));
+        findings.extend(check_volumes());
     }
     findings.extend(mode.and_then(|mode| preflight::node::check_proxy(&facts, mode)));
     let containers = kubelet::runtime::builtin::Builtin::folder(&settings.node_directories().kubelet());
     findings.extend(Capacity::gather(&containers).check(needs.builtin_runtime));
     findings
+}
+
+fn check_volumes() -> Option<Finding> {
+    let sized = images::missing_requirement().map(|missing| ("sized or replicated", missing));
+    let (classes, missing) = sized.or_else(|| Some(("replicated", images::missing_replica_requirement()?)))?;
+    Some(Finding::warning(
+        format!("this machine cannot hold {classes} volumes"),
+        format!("to use them, install {missing}"),
+    ))
 }
 
 fn check_privileges(settings: &Settings, needs: Needs) -> Option<Finding> {

@@ -232,8 +232,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "objects",
             "process-runtime",
             "proto",
+            "volume-image",
         ],
     ),
+    ("volume-image", &[]),
     (
         "kubelet",
         &[

@@ -7,6 +7,7 @@ pub mod remembered;
 pub mod status;
 pub mod system_oom;
 pub mod usage;
+pub mod volume_support;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -66,6 +67,8 @@ pub struct Profile {
     pub pods_max: u32,
     /// Where the folders of local volumes are.
     pub volume_folders: PathBuf,
+    /// What volume images must leave free. None if the node mounts no volumes.
+    pub volume_headroom_bytes: Option<u64>,
     pub capacity: BTreeMap<String, Quantity>,
     /// What is left for pods: the capacity without reserved resources, and without what hard eviction thresholds keep
     /// free.
@@ -123,6 +126,7 @@ impl Profile {
             port,
             pods_max: options.pods_max,
             volume_folders: options.volume_folders(),
+            volume_headroom_bytes: None,
             pod_limits: node_limits(&capacity, &options.reserved),
             capacity,
             allocatable,
@@ -165,6 +169,12 @@ impl Profile {
         }
         let ips = self.ips.get().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         annotations.insert(annotation::PROVIDED_NODE_IP.to_owned(), ips.clone()) != Some(ips)
+    }
+
+    /// The annotation that tells the provisioner which volumes fit here, if the Node's is outdated.
+    fn new_volume_support(&self, node: &Node) -> Option<(String, String)> {
+        let (key, value) = volume_support::measure(&self.volume_folders, self.volume_headroom_bytes?).annotation();
+        (node.meta().annotations.get(&key) != Some(&value)).then_some((key, value))
     }
 
     fn annotations(&self) -> BTreeMap<String, String> {
@@ -252,6 +262,8 @@ impl Profile {
         spec: NodeSpec,
     ) -> Result<Node, api_client::Error> {
         let mut node = self.node(health, Timestamp::now());
+        let support = self.new_volume_support(&node);
+        node.meta_mut().annotations.extend(support);
         let NodeSpec { taints, provider_id, .. } = node.spec.take().unwrap_or_default();
         node.spec = Some(NodeSpec { taints, provider_id, ..spec });
         match client.create(&node).await {
@@ -331,10 +343,15 @@ impl Profile {
         let before = known.status.take().unwrap_or_default();
         let now = self.status(&before, health, images, devices, Timestamp::now());
         let has_moved = self.annotate_ips(&mut known);
+        let support = self.new_volume_support(&known);
         let lost = self.lost_labels(&known);
-        let is_unchanged =
-            write == StatusWrite::IfChanged && !has_moved && lost.is_empty() && is_equivalent(&before, &now);
+        let is_unchanged = write == StatusWrite::IfChanged
+            && !has_moved
+            && support.is_none()
+            && lost.is_empty()
+            && is_equivalent(&before, &now);
         known.meta_mut().labels.extend(lost);
+        known.meta_mut().annotations.extend(support);
         known.status = Some(now);
         let node = if is_unchanged { known } else { client.update_status(&known).await? };
         let boot_id = &self.machine.boot_id;

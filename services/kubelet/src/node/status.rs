@@ -129,7 +129,9 @@ pub async fn run(
         let is_current = |node: &Arc<Node>| last.is_some_and(|last| last.is_current(&health, &images, &devices, node));
         let cached = sources.nodes.get("", &profile.name);
         let was_unreachable = cached.as_deref().is_some_and(is_marked_unreachable);
-        let updated = match cached.filter(is_current).filter(|node| profile.lost_labels(node).is_empty()) {
+        let has_metadata =
+            |node: &Arc<Node>| profile.lost_labels(node).is_empty() && profile.new_volume_support(node).is_none();
+        let updated = match cached.filter(is_current).filter(has_metadata) {
             Some(node) => Ok(Node::clone(&node)),
             None => Box::pin(profile.update_status(&client, &events, &health, &images, &devices, write)).await,
         };

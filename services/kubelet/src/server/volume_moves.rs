@@ -19,6 +19,7 @@ use super::volumes::VolumesService;
 use crate::volume_data::{
     CopyMissing, Handover,
     copy::{Pass, Receiver, Sender, remove_unfinished},
+    images::files_of,
     is_valid_name,
 };
 
@@ -139,7 +140,10 @@ impl Session {
             Pass::Live(_) => self.volumes.data.root.join(name),
             Pass::Final => self.volumes.data.root.join(Stage::Moving.name(name, &self.id)),
         };
-        let paths: Vec<(&str, PathBuf)> = self.directories.iter().map(|name| (name.as_str(), path(name))).collect();
+        let mut paths: Vec<(&str, PathBuf)> = Vec::new();
+        for name in &self.directories {
+            paths.push((name.as_str(), files_of(&path(name))?));
+        }
         let peer = &mut self.peer;
         self.sender.read(&paths, pass, &mut |batch| {
             let next = peer.exchange(batch)?;

@@ -32,7 +32,7 @@ use tracing::{info, warn};
 use super::NodeService;
 use crate::{
     eviction::{Threshold, headroom},
-    volume_data::{VolumeData, import, is_valid_name},
+    volume_data::{VolumeData, images::files_of, import, is_valid_name},
 };
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -165,13 +165,12 @@ impl VolumesService {
     }
 
     fn check_replaceable(&self, folder: &Path, request: &ImportVolumeRequest) -> anyhow::Result<()> {
-        let is_empty = match fs::read_dir(folder) {
+        if !folder.try_exists()? {
             // Its pods wait for it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries?.next().is_none(),
-        };
+            return Ok(());
+        }
         anyhow::ensure!(
-            is_empty || request.overwrite,
+            request.overwrite || fs::read_dir(files_of(folder)?)?.next().is_none(),
             "the volume already contains files: use --overwrite to replace them"
         );
         for pod in self.node.pods.list() {
@@ -187,6 +186,13 @@ impl VolumesService {
     }
 }
 
+fn pack(entry: &Path, out: &mut dyn Write) -> io::Result<()> {
+    let directory = files_of(entry)?;
+    archive::pack(&directory, out)?;
+    // A directory is deleted once an image has replaced it.
+    if directory.is_dir() { Ok(()) } else { Err(io::Error::other("the volume was replaced meanwhile: try again")) }
+}
+
 /// An archive on its way to the client. Blocks the thread.
 struct Outgoing {
     responses: mpsc::Sender<Result<ExportVolumeResponse, Status>>,
@@ -196,7 +202,7 @@ struct Outgoing {
 impl Outgoing {
     fn send_folder(mut self, folder: &Path) {
         let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut self);
-        let packed = archive::pack(folder, &mut buffered).and_then(|()| buffered.flush());
+        let packed = pack(folder, &mut buffered).and_then(|()| buffered.flush());
         drop(buffered);
         let last = ExportVolumeResponse { chunk: Bytes::new(), sha256: self.hasher.finalize_reset().to_vec().into() };
         let failed =

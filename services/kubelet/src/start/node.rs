@@ -40,7 +40,10 @@ pub struct RegisteredNode {
 pub fn profile(host: &dyn Host, options: &Options, mut version: Version, port: u16) -> Profile {
     version.image_dir = options.image_dir.clone().unwrap_or(version.image_dir);
     let machine = MachineInfo::read(&version.root_dir, &options.node_ips, options.cluster_cidr.families());
-    Profile::new(options, host.thresholds(options), machine, version, port)
+    let thresholds = host.thresholds(options);
+    let headroom = || crate::node::volume_support::headroom_bytes(&options.volume_folders(), thresholds);
+    let volume_headroom_bytes = host.volumes(options).is_some().then(headroom);
+    Profile { volume_headroom_bytes, ..Profile::new(options, thresholds, machine, version, port) }
 }
 
 /// If the kubelet ends because of its runtime, its Node shows the reason, for those who do not read this machine's log.

@@ -65,7 +65,8 @@ pub async fn start_executor(
     tasks.spawn("configMaps and secrets", config_watcher.clone().run(changed.clone(), shutdown.clone()));
     tasks.spawn("service account tokens", tokens.clone().run(changed.clone(), shutdown.clone()));
     let certificates = start_certificates(context, changed.clone());
-    let claimed_volumes = ClaimedVolumes::new(client.clone(), options.node_name.clone(), options.volume_folders());
+    let claimed_volumes = ClaimedVolumes::new(client.clone(), options.node_name.clone(), options.volume_folders())
+        .with_headroom(profile.volume_headroom_bytes.unwrap_or(0));
     let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes).with_recorder(context.recorder.clone()));
     tasks.spawn("claimed volumes", claimed_volumes.clone().run(changed, shutdown.clone()));
 

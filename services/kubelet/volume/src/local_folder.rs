@@ -23,7 +23,7 @@ use process_runtime::shutdown::Shutdown;
 use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::warn;
 
-use crate::volume_data::{Directory, VolumeData, is_released, is_valid_name};
+use crate::volume_data::{Directory, VolumeData, images, is_released, is_valid_name, is_volume};
 
 /// Attempts to report a folder while others change the volume.
 const ATTEMPTS: usize = 10;
@@ -46,7 +46,7 @@ pub enum Error {
     Moved,
 }
 
-/// The directory of a built-in volume. Recovers it if it was moved, and creates it for the first pod.
+/// The directory or image of a built-in volume. Recovers it if it was moved, and creates it for the first pod.
 ///
 /// # Errors
 /// Returns an error if it existed and is missing, or cannot be created or reported.
@@ -54,7 +54,7 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) 
     let name = local::directory(&volume).filter(|name| is_valid_name(name));
     let name = name.ok_or(Error::InvalidPath)?;
     let path = root.join(name);
-    if !path.is_dir() {
+    if !is_volume(&path) {
         let node = local::node(&volume).unwrap_or_default().to_owned();
         let data = VolumeData { client: client.clone(), node, root: root.to_owned() };
         recover_or_create(&data, &volume, name).await.map_err(Error::Unavailable)?;
@@ -81,7 +81,7 @@ pub async fn ensure(client: &Client, mut volume: PersistentVolume, root: &Path) 
 async fn recover_or_create(data: &VolumeData, volume: &PersistentVolume, name: &str) -> anyhow::Result<()> {
     let (meta, path) = (volume.meta(), data.root.join(name));
     let outcome = data.reconcile(vec![volume.clone()], Duration::MAX, now()).await?;
-    if path.is_dir() {
+    if is_volume(&path) {
         return Ok(());
     }
     if let Some(failure) = outcome.failures.get(name) {
@@ -117,6 +117,8 @@ pub(crate) fn existing(path: &Path) -> Result<PathBuf, String> {
 pub async fn run(reflector: Reflector, data: VolumeData, retention: Duration, recorder: Recorder, shutdown: Shutdown) {
     let mut changes = reflector.changes();
     let work = async {
+        let root = data.root.clone();
+        let _ = kubelet_host::tasks::blocking(move || images::recover(&root)).await;
         reflector.synced().await;
         loop {
             let cached = reflector.cache::<PersistentVolume>().list().iter().map(|volume| (**volume).clone()).collect();
@@ -147,7 +149,7 @@ async fn sync(
     let mut has_failed = !outcome.failures.is_empty();
     for mut volume in outcome.volumes {
         let Some(name) = local::directory(&volume) else { continue };
-        let exists = local::is_local(&volume) && data.root.join(name).is_dir();
+        let exists = local::is_local(&volume) && is_volume(&data.root.join(name));
         let is_changed = match (is_released(&volume), outcome.failures.get(name)) {
             (true, Some(failure)) => {
                 recorder.event(&volume, WARNING, reason::VOLUME_FAILED_DELETE, failure.clone());

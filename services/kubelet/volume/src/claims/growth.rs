@@ -106,12 +106,15 @@ impl ClaimedVolumes {
         known: Amount,
     ) -> Result<Amount, String> {
         let Some(size) = size_due(claim, known).filter(|_| !prepared.volume.read_only) else { return Ok(known) };
-        if let Some(path) = prepared.device.clone() {
-            let target = prepared.volume.path.clone();
-            if let Err(why) = super::on_device(move || device::grow(&path, &target)).await {
-                expansion::report(&self.client, claim, Outcome::FailedLocally(&why)).await?;
-                return Err(why);
-            }
+        let target = prepared.volume.path.clone();
+        let grown = match (prepared.image.clone(), prepared.device.clone()) {
+            (Some(entry), _) => self.grow_image(entry, size).await.map_err(|error| format!("{error:#}")),
+            (None, Some(path)) => super::on_device(move || device::grow(&path, &target)).await,
+            (None, None) => Ok(()),
+        };
+        if let Err(why) = grown {
+            expansion::report(&self.client, claim, Outcome::FailedLocally(&why)).await?;
+            return Err(why);
         }
         expansion::report(&self.client, claim, Outcome::Done(size)).await?;
         Ok(size)

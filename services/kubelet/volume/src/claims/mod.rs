@@ -2,6 +2,7 @@
 //!
 //! Each is prepared once per pod, if a container has it. The pod's containers can restart from then on without the API server.
 
+mod built_in;
 mod csi;
 mod device;
 #[cfg(test)]
@@ -61,6 +62,7 @@ pub struct ClaimedVolumes {
     node: String,
     /// Where local volumes have their folders.
     folders: PathBuf,
+    headroom_bytes: u64,
     /// None: the node has no CSI drivers.
     csi: Option<Arc<CsiVolumes>>,
     recorder: Option<Recorder>,
@@ -86,6 +88,8 @@ struct Prepared {
     csi_volume: Option<CsiVolume>,
     /// The local device whose file system it is.
     device: Option<PathBuf>,
+    /// The image of a built-in volume.
+    image: Option<PathBuf>,
     followed: Option<FollowedClaim>,
     /// Where Kubernetes has its files, if not in a driver's folder or at a hostPath.
     place: Option<Place>,
@@ -93,7 +97,7 @@ struct Prepared {
 
 impl Prepared {
     fn new(volume: PodVolume) -> Self {
-        Self { volume, csi_volume: None, device: None, followed: None, place: None }
+        Self { volume, csi_volume: None, device: None, image: None, followed: None, place: None }
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
@@ -118,6 +122,7 @@ impl ClaimedVolumes {
             client,
             node,
             folders,
+            headroom_bytes: 0,
             csi: None,
             recorder: None,
             prepared: Mutex::default(),
@@ -348,8 +353,8 @@ impl ClaimedVolumes {
         let name = volume.meta().name.clone();
         let is_built_in = local::is_local(&volume);
         let mut prepared = if is_built_in {
-            let directory = local_folder::ensure(&self.client, volume, &self.folders).await;
-            Prepared::files(directory.map_err(|error| error.to_string())?, read_only)
+            let prepared = self.mount_built_in(volume, read_only).await.map_err(|error| format!("{error:#}"))?;
+            if prepared.image.is_some() { self.follow(pod, prepared, &claim).await } else { prepared }
         } else if let Some(local) = &source.local {
             let target = pod_dir.join("volumes").join(LOCAL).join(dir_name);
             let prepared = mount_local(local, options, read_only, target).await;

@@ -2,7 +2,8 @@
 //!
 //! | Path | Content |
 //! |---|---|
-//! | `NAME` | the files of a volume |
+//! | `NAME` | the files of a volume, as a directory or an [image](super::images) |
+//! | `.drafts/`, `.mounts/`, `.snapshots/` | unfinished images, and the mount points and snapshots of images |
 //! | `NAME.STAGE-ID` | a copy that a move has set aside: see `objects::volume::moves::Stage` |
 //! | `.receiving/` | incomplete copies from other nodes |
 //! | `.deleted/SECONDS-NAME` | the files of a volume that was deleted at this Unix time |
@@ -14,6 +15,8 @@ use std::{
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
+
+use volume_image::Image;
 
 const DELETED: &str = ".deleted";
 pub(super) const PURGED: i64 = 0;
@@ -52,11 +55,16 @@ pub fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('.') && !name.contains('/') && name != "lost+found"
 }
 
+/// Whether `entry` is a directory or an image.
+pub fn is_volume(entry: &Path) -> bool {
+    entry.is_dir() || Image::at(entry).is_some()
+}
+
 /// All volume directories, sorted by name and then by time of deletion.
 pub fn list(root: &Path) -> io::Result<Vec<Directory>> {
     let mut all = list_deleted(root)?;
     all.retain(|directory| directory.deleted_seconds != Some(PURGED));
-    let in_place = names(root)?.into_iter().filter(|name| is_valid_name(name) && root.join(name).is_dir());
+    let in_place = names(root)?.into_iter().filter(|name| is_valid_name(name) && is_volume(&root.join(name)));
     all.extend(in_place.map(|name| Directory::in_place(&name)));
     all.sort();
     Ok(all)
@@ -78,8 +86,14 @@ pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
     }
 }
 
-/// Moves a directory durably. The kernel rejects a target that has files.
+/// Moves a directory or an image durably. Rejects a target that has files.
 pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    if to.is_file() {
+        return Err(io::ErrorKind::AlreadyExists.into());
+    }
+    if let Some(image) = Image::at(from).filter(|_| from.parent() != to.parent()) {
+        image.detach()?;
+    }
     if let Some(parent) = to.parent() {
         // Volume directories are world-writable.
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;

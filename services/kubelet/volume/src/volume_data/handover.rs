@@ -9,10 +9,13 @@ use objects::volume::{
     moves::{Stage, fence_of},
 };
 use tokio::sync::Mutex;
+use tracing::warn;
+use volume_image::Image;
 
 use super::{
     VolumeData,
-    directories::{Directory, rename},
+    directories::{Directory, is_volume, rename},
+    images,
     in_use::check_unused,
     reconcile::{check_removable, mark_purged},
     stranded::other_root,
@@ -55,12 +58,14 @@ impl VolumeData {
         Ok(())
     }
 
-    /// The disk usage of a directory. Fails if it cannot be moved. Blocks.
+    /// The space that a volume needs on another node. Fails if it cannot be moved. Blocks.
     pub fn measure(&self, name: &str) -> Result<u64> {
         let path = self.root.join(name);
-        ensure!(path.is_dir(), "{} is missing: run `stay doctor`", path.display());
+        ensure!(is_volume(&path), "{} is missing: run `stay doctor`", path.display());
         check_removable(&path)?;
-        Ok(disk_use(&path)?.bytes)
+        // The files arrive as a directory, and are then copied into a new image.
+        let image_bytes = if path.is_file() { path.metadata()?.len() } else { 0 };
+        Ok(disk_use(&images::files_of(&path)?)?.bytes.saturating_add(image_bytes))
     }
 }
 
@@ -81,7 +86,12 @@ fn apply(root: &Path, step: Handover, name: &str, id: &str) -> Result<()> {
     match step {
         Handover::Seal if live.try_exists()? || !sealed.try_exists()? => rename_unused(&live, &sealed)?,
         Handover::Unseal if sealed.try_exists()? => put_in_place(&sealed)?,
-        Handover::Retire if sealed.try_exists()? => rename(&sealed, &vacant(Stage::Moved))?,
+        Handover::Retire if sealed.try_exists()? => {
+            if let Err(error) = images::detach(&sealed) {
+                warn!(%error, volume = name, "cannot unmount the old copy of a volume");
+            }
+            rename(&sealed, &vacant(Stage::Moved))?;
+        }
         Handover::Install if incoming.try_exists()? => put_in_place(&incoming)?,
         Handover::Install => ensure!(live.try_exists()?, CopyMissing(name.to_owned())),
         Handover::Discard if incoming.try_exists()? => {
@@ -103,7 +113,8 @@ fn apply(root: &Path, step: Handover, name: &str, id: &str) -> Result<()> {
 
 fn rename_unused(from: &Path, to: &Path) -> Result<()> {
     check_removable(from)?;
-    check_unused(from)?;
+    let mounted = Image::at(from).and_then(|image| image.files());
+    check_unused(mounted.as_deref().unwrap_or(from))?;
     rename(from, to).with_context(|| format!("cannot move {} to {}", from.display(), to.display()))
 }
 

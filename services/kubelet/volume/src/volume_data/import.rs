@@ -10,7 +10,7 @@ use std::{
 use files::file_tree;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::directories::rename;
+use super::{directories::rename, images};
 
 /// Where an archive is unpacked.
 pub fn staging(root: &Path) -> PathBuf {
@@ -30,7 +30,13 @@ pub fn remove_staging(root: &Path) -> io::Result<()> {
 
 /// Without `overwrite`, fails if `directory` has files, even if they appeared after the caller's checks.
 pub fn install(unpacked: &Path, directory: &Path, overwrite: bool) -> io::Result<()> {
-    if !overwrite || !directory.exists() {
+    let _turn = images::Turn::take(directory);
+    if directory.is_file() {
+        if !overwrite && fs::read_dir(images::files_of(directory)?)?.next().is_some() {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        }
+        images::detach(directory)?;
+    } else if !overwrite || !directory.exists() {
         return rename(unpacked, directory);
     }
     renameat_with(CWD, unpacked, CWD, directory, RenameFlags::EXCHANGE)?;

@@ -16,6 +16,9 @@
 pub mod copy;
 mod directories;
 mod handover;
+#[cfg(test)]
+mod image_tests;
+pub mod images;
 pub mod import;
 mod in_use;
 mod plan;
@@ -26,7 +29,7 @@ mod stranded;
 pub(crate) mod tests;
 mod usage;
 
-pub use directories::{Directory, is_valid_name, list, root};
+pub use directories::{Directory, is_valid_name, is_volume, list, root};
 pub use handover::{CopyMissing, Handover};
 pub use plan::is_released;
 pub use reconcile::VolumeData;

@@ -18,7 +18,7 @@ use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::{info, warn};
 
 use super::{
-    directories::{Directory, PURGED, list, list_deleted, rename},
+    directories::{Directory, PURGED, is_volume, list, list_deleted, rename},
     plan::{self, Inventory, Step},
 };
 
@@ -29,7 +29,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 const MODE: u32 = 0o777;
 
 /// Held from reading the inventory until the steps decided on it are done.
-static DISK: Mutex<()> = Mutex::new(());
+pub(super) static DISK: Mutex<()> = Mutex::new(());
 
 /// The volume directories of one node.
 #[derive(Clone)]
@@ -133,7 +133,7 @@ impl VolumeData {
     pub async fn create(&self, directory: Directory) -> Result<()> {
         self.locked(move |root| {
             let (draft, path) = (root.join(".creating"), directory.path(root));
-            if !path.is_dir() {
+            if !is_volume(&path) {
                 fs::create_dir_all(&draft)?;
                 fs::set_permissions(&draft, fs::Permissions::from_mode(MODE))?;
                 files::sync_directory(&draft)?;

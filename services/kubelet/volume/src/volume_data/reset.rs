@@ -23,6 +23,7 @@ pub enum OnReset {
 /// Returns an error if a file cannot be listed or removed.
 pub fn reset(root_dir: &Path, volumes: OnReset) -> io::Result<Vec<PathBuf>> {
     let root = directories::root(root_dir);
+    super::images::detach_all(&root)?;
     if root_dir.is_symlink() || root.is_symlink() {
         return reset_linked(root_dir, volumes);
     }

@@ -7,13 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use files::disk_use::{FileUse, disk_use};
+use files::disk_use::FileUse;
 use kubelet_host::tasks;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{
     directories::{Directory, list},
+    images,
     stranded::list_stranded,
 };
 
@@ -58,7 +59,7 @@ impl UsageMeter {
         for (directory, path) in directories {
             let started = Instant::now();
             let is_due = self.measurements.lock().get(&directory).is_none_or(|(_, due)| *due <= started);
-            if is_due && let Ok(used) = disk_use(&path) {
+            if is_due && let Ok(used) = images::usage(&path) {
                 let due = started + started.elapsed().saturating_mul(factor).max(INTERVAL_MIN);
                 self.measurements.lock().insert(directory, (used, due));
             }

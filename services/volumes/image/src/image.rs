@@ -15,12 +15,13 @@ use crate::{
     loop_device::{self, is_held},
     mapper::{self, Mapping},
     reservation::{self, file_bytes},
-    snapshot,
+    teardown,
     tool::failed,
 };
 
 /// The directory of the file system that holds the volume's files. It keeps `lost+found` out of their way.
 pub const FILES: &str = "data";
+pub(crate) const SNAPSHOTS: &str = ".snapshots";
 
 /// DRBD's superblock is the last block of its backing device.
 const SUPERBLOCK_BYTES: u64 = 4096;
@@ -114,7 +115,7 @@ impl Image {
     /// Returns an error if it is in use. It then stays mounted.
     pub fn detach(&self) -> io::Result<()> {
         let _turn = self.lock()?;
-        snapshot::discard(self)?;
+        self.discard_snapshot()?;
         let point = self.mount_point();
         let Some(lower) = loop_device::find(&self.path)? else { return ext4::unmount(&point) };
         let origin = Mapping::origin(&lower);
@@ -137,7 +138,7 @@ impl Image {
     /// Enlarges the file and the backing device, which it returns. Never shrinks them.
     pub fn extend(&self, capacity: u64, headroom: u64) -> io::Result<PathBuf> {
         let _turn = self.lock()?;
-        snapshot::discard(self)?;
+        self.discard_snapshot()?;
         reservation::extend(&self.path, file_bytes(capacity), headroom)?;
         loop_device::update_size(&loop_device::attach(&self.path)?)?;
         self.backing_device()
@@ -160,7 +161,7 @@ impl Image {
     /// Resumes I/O and frees the space of a snapshot whose process has crashed.
     pub fn recover(&self) -> io::Result<()> {
         let _turn = self.lock()?;
-        snapshot::discard(self)
+        self.discard_snapshot()
     }
 
     /// Whether the image has DRBD's metadata.
@@ -182,6 +183,10 @@ impl Image {
             return Err(io::Error::other(format!("{} was replaced: try again", self.path.display())));
         }
         Ok(file)
+    }
+
+    pub(crate) fn discard_snapshot(&self) -> io::Result<()> {
+        teardown::discard(&self.path, &self.companion(SNAPSHOTS))
     }
 
     fn backing_device(&self) -> io::Result<PathBuf> {

@@ -10,6 +10,7 @@ mod loop_device;
 mod mapper;
 mod reservation;
 mod snapshot;
+mod teardown;
 mod tool;
 
 use std::{

@@ -4,7 +4,7 @@
 //! file therefore marks what a crash has left.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{DirBuilder, File},
     io,
     os::unix::fs::DirBuilderExt,
     path::PathBuf,
@@ -14,13 +14,14 @@ use nix::mount::MsFlags;
 use tracing::warn;
 
 use crate::{
-    FILES, Image, ext4, loop_device,
+    FILES, Image, ext4,
+    image::SNAPSHOTS,
+    loop_device,
     mapper::Mapping,
     reservation,
-    tool::{self, command, failed, run},
+    teardown::{mount_point, remove},
+    tool::{self, command, run},
 };
-
-const SNAPSHOTS: &str = ".snapshots";
 
 /// Runs in a separate process, which resumes the devices even if this one is killed. `$0` is dmsetup.
 const SWITCH: &str = r#"
@@ -64,14 +65,14 @@ impl Snapshot {
         for member in &snapshot.members {
             let device = Mapping::snapshot(&member.lower).device();
             let device = device.ok_or_else(|| io::Error::other("the snapshot's device is missing"))?;
-            ext4::mount(&device, &mount_point(&member.image), MsFlags::MS_RDONLY)?;
+            ext4::mount(&device, &mount_point(&member.image.companion(SNAPSHOTS)), MsFlags::MS_RDONLY)?;
         }
         Ok(snapshot)
     }
 
     /// The read-only directories of the files, in the order of the images.
     pub fn files(&self) -> Vec<PathBuf> {
-        self.members.iter().map(|member| mount_point(&member.image).join(FILES)).collect()
+        self.members.iter().map(|member| mount_point(&member.image.companion(SNAPSHOTS)).join(FILES)).collect()
     }
 
     /// Call this after reading the files. If it fails, what was read is invalid.
@@ -91,7 +92,7 @@ impl Snapshot {
 impl Drop for Snapshot {
     fn drop(&mut self) {
         for member in &self.members {
-            if let Err(error) = remove(&member.image, Some(member.lower.clone())) {
+            if let Err(error) = remove(&member.image.companion(SNAPSHOTS), Some(member.lower.clone())) {
                 warn!(%error, image = %member.image.path.display(), "cannot remove a snapshot");
             }
         }
@@ -105,7 +106,7 @@ impl Member {
         let lower = lower.ok_or_else(|| {
             io::Error::new(io::ErrorKind::Unsupported, "the volume was mounted without device mapper (dmsetup)")
         })?;
-        discard(image)?;
+        image.discard_snapshot()?;
         DirBuilder::new().recursive(true).mode(0o700).create(image.path.with_file_name(SNAPSHOTS))?;
         let member = Self { image: image.clone(), lower, changes: File::create_new(image.companion(SNAPSHOTS))? };
         member.changes.lock()?;
@@ -126,40 +127,6 @@ impl Member {
         }
         Ok(())
     }
-}
-
-/// Removes an abandoned snapshot, and fails if there is one in use. The caller has locked the image.
-pub(crate) fn discard(image: &Image) -> io::Result<()> {
-    let changes = match File::open(image.companion(SNAPSHOTS)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened?,
-    };
-    if changes.try_lock().is_err() {
-        return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the volume is being backed up: try again later"));
-    }
-    remove(image, loop_device::find(&image.path)?).map_err(|error| failed("remove an earlier snapshot", error))
-}
-
-fn remove(image: &Image, lower: Option<PathBuf>) -> io::Result<()> {
-    let lower = lower.filter(|lower| Mapping::origin(lower).device().is_some());
-    if let Some(lower) = &lower {
-        // First, so that no later failure leaves the volume suspended.
-        Mapping::origin(lower).run("resume", &["--nolockfs"])?;
-    }
-    ext4::unmount(&mount_point(image))?;
-    if let Some(lower) = &lower {
-        Mapping::snapshot(lower).remove()?;
-        Mapping::origin(lower).set_linear(lower)?;
-    }
-    let changes = image.companion(SNAPSHOTS);
-    if let Some(device) = loop_device::find(&changes)? {
-        loop_device::detach(&device)?;
-    }
-    fs::remove_file(changes)
-}
-
-fn mount_point(image: &Image) -> PathBuf {
-    image.companion(SNAPSHOTS).with_extension("mount")
 }
 
 /// A valid snapshot reports its used and total sectors.

@@ -17,6 +17,7 @@ mod grpc_codec;
 mod object;
 pub mod quantity;
 pub mod time;
+pub mod traffic;
 pub mod wire;
 
 pub use generated::google::rpc;

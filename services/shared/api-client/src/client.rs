@@ -17,7 +17,7 @@ use proto::{
         },
         node::v1::{
             network_client::NetworkClient, node_client::NodeClient, node_history_client::NodeHistoryClient,
-            volume_moves_client::VolumeMovesClient,
+            traffic_client::TrafficClient, volume_moves_client::VolumeMovesClient,
         },
     },
     k8s::{
@@ -215,6 +215,11 @@ impl Client {
     /// A client for deleted pods and past resource usage, on the same connection.
     pub fn node_history(&self) -> NodeHistoryClient<Channel> {
         NodeHistoryClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// The requests that the gateway has served for each route.
+    pub fn traffic(&self) -> TrafficClient<Channel> {
+        TrafficClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// A client for the history, on the same connection.

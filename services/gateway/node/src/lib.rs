@@ -11,6 +11,8 @@ mod instance;
 mod runner;
 pub mod service;
 mod supervisor;
+mod traffic;
 
 pub use runner::Options;
 pub use supervisor::{Supervisor, clean_up, metrics};
+pub use traffic::traffic;

@@ -17,7 +17,7 @@ use crate::{connections::Activity, exchange::Exchange, failure::Failure, flow::F
 pub struct Download {
     source: Source,
     /// `None` if a tunnel continues the exchange.
-    exchange: Option<Box<Exchange>>,
+    pub exchange: Option<Box<Exchange>>,
     unsent: Option<Unsent>,
 }
 

@@ -15,6 +15,7 @@ use crate::{
     connections::Activity,
     failure::Failure,
     state::Session,
+    traffic::Summary,
 };
 
 /// nginx's status for a client that left before the response.
@@ -59,6 +60,11 @@ impl Exchange {
         self.session.connection.assign(Holder::new(namespace, backend, self.client))
     }
 
+    pub fn summary(&self) -> Summary<'_> {
+        let (request, failure) = (self.request.as_ref(), self.failure.as_ref());
+        Summary { request, host: &self.host, endpoint: self.endpoint, status: self.status, failure }
+    }
+
     /// Copies what the log needs out of the read buffer, which a long response would otherwise keep allocated.
     pub fn detach(&mut self) {
         if let Ok(host) = HeaderValue::from_bytes(self.host.as_bytes()) {
@@ -74,6 +80,10 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
+        // Only the proxy's own checks have no client address.
+        if self.session.connection.peer.is_unspecified() {
+            return;
+        }
         let (worker, duration) = (&self.session.worker, self.started.elapsed());
         if self.status.is_none() {
             self.session.connection.record_cancellation();
@@ -81,6 +91,7 @@ impl Drop for Exchange {
         let status = self.status.unwrap_or(CANCELED);
         let route = self.rule.as_ref().map_or(&worker.shared.metrics.unrouted, |rule| &*rule.metrics);
         route.record(status, self.bytes);
+        route.traffic.record(&self.summary(), status, duration);
         if status >= 200 {
             worker.shared.metrics.record_duration(duration);
         }

@@ -7,6 +7,7 @@
 mod access_log;
 mod budget;
 mod capacity;
+mod check;
 mod config;
 mod connections;
 mod control;
@@ -32,6 +33,7 @@ mod server;
 mod state;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod tunnel;
 mod upload;
 

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use crate::traffic::Recorder;
+
 const PREFIX: &str = "forestay_gateway_";
 const FAMILIES: &[(&str, &str, &str)] = &[
     ("requests_total", "counter", "Requests by route and status class."),
@@ -39,6 +41,7 @@ impl Counter {
 #[derive(Default)]
 pub struct RouteMetrics {
     pub name: String,
+    pub traffic: Recorder,
     /// By the first digit of the status. TCP and TLS connections have status 0.
     requests: [Counter; 6],
     bytes: Counter,

@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use gateway_table::Update;
+use gateway_table::{Message as _, Update};
 use parking_lot::{Mutex, RwLock};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
@@ -32,6 +32,7 @@ use crate::{
     access_log::AccessLog,
     budget::{Budget, EXHAUSTED},
     capacity::{Capacity, resident_bytes},
+    check::Checks,
     config::Compiler,
     connections::{Connection, Connections},
     control::{
@@ -51,6 +52,8 @@ use crate::{
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 /// The wait while memory or file descriptors are exhausted, and between evictions.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The node accepts no more in one reply. Further routes keep their records for a later one.
+const REPORTS_MAX: usize = 2000;
 
 struct Server {
     shared: Arc<Shared>,
@@ -58,6 +61,7 @@ struct Server {
     compiler: Mutex<Compiler>,
     listening: tokio::sync::Mutex<Listening>,
     connections: Connections,
+    checks: Checks,
     accepted: Notify,
     drain: Notify,
 }
@@ -136,6 +140,7 @@ pub fn serve(options: Options, control: UnixListener, log: File, stop: impl Futu
             compiler: Mutex::default(),
             listening: tokio::sync::Mutex::default(),
             connections: Connections::default(),
+            checks: Checks::default(),
             accepted: Notify::new(),
             drain: Notify::new(),
         });
@@ -183,7 +188,7 @@ impl Server {
             };
             let (ports, attached) = control::split(&sockets);
             let reply = match self.clone().execute(command, descriptors).await {
-                Ok(text) => Reply { error: None, text, ports },
+                Ok(reply) => Reply { ports, ..reply },
                 Err(error) => Reply { error: Some(error.to_string()), ..Reply::default() },
             };
             let sent = wire::send(&mut stream, &reply, &attached).await;
@@ -195,15 +200,40 @@ impl Server {
         }
     }
 
-    async fn execute(self: Arc<Self>, command: Option<Command>, descriptors: Vec<OwnedFd>) -> io::Result<String> {
+    async fn execute(self: Arc<Self>, command: Option<Command>, descriptors: Vec<OwnedFd>) -> io::Result<Reply> {
+        let mut reply = Reply::default();
         match command.ok_or_else(|| io::Error::other("this version does not support the command"))? {
-            Command::Apply(update) => return Ok(tokio::task::spawn_blocking(move || self.apply(*update)).await?),
-            Command::Metrics(gateway) => return Ok(tokio::task::spawn_blocking(move || self.metrics(&gateway)).await?),
+            Command::Apply(update) => reply.text = tokio::task::spawn_blocking(move || self.apply(*update)).await?,
+            Command::Metrics(gateway) => {
+                reply.text = tokio::task::spawn_blocking(move || self.metrics(&gateway)).await?
+            }
+            Command::TakeTraffic(()) => {
+                reply.reports = tokio::task::spawn_blocking(move || self.take_traffic()).await?
+            }
+            Command::Check(route) => reply.reports = self.check(route).await.unwrap_or_default(),
             Command::SetSockets(ports) => self.listen(control::join(&ports, descriptors)?).await?,
             Command::GetSockets(()) => {}
             Command::Drain(()) => self.stop_accepting().await,
         }
-        Ok(String::new())
+        Ok(reply)
+    }
+
+    fn take_traffic(&self) -> Vec<u8> {
+        let compiler = self.compiler.lock();
+        // A random start keeps the first namespaces from filling every reply.
+        let (routes, start) = (compiler.routes.iter(), rand::random_range(0..=compiler.routes.len()));
+        let routes = routes.clone().skip(start).chain(routes.take(start));
+        let reports = routes.filter_map(|(key, route)| route.metrics.traffic.take(key));
+        reports.take(REPORTS_MAX).flat_map(|report| report.encode_length_delimited_to_vec()).collect()
+    }
+
+    async fn check(self: Arc<Self>, route: String) -> Option<Vec<u8>> {
+        let (server, key) = (self.clone(), route.clone());
+        let visits = tokio::task::spawn_blocking(move || server.compiler.lock().visits(&key)).await.ok()??;
+        let report = self.checks.run(&route, visits, self.workers.first()?).await;
+        // The sweep closes the backend connections that the check left in the pool.
+        self.accepted.notify_one();
+        Some(report)
     }
 
     fn apply(&self, update: Update) -> String {

@@ -8,6 +8,7 @@ pub mod index;
 pub mod matcher;
 pub mod route;
 pub mod tls;
+pub mod visits;
 
 use std::{
     collections::{BTreeMap, HashMap},

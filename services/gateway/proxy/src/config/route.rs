@@ -73,6 +73,7 @@ impl Route {
         problems: &mut Vec<String>,
     ) -> Self {
         let metrics = old.map_or_else(|| Arc::new(RouteMetrics::new(name.to_owned())), |old| old.metrics.clone());
+        metrics.traffic.set_created(source.created);
         let namespace: Option<Arc<str>> = table::namespace_of(name).map(Arc::from);
         let mut failing = |error: Invalid| {
             problems.push(format!("a rule in route {name} will respond with status 500: {error}"));

@@ -80,6 +80,22 @@ impl Control {
         Ok(self.call(Command::Metrics(gateway.to_owned()), &[]).await?.0.text)
     }
 
+    /// The requests since the last call, as length-delimited `forestay.node.v1.RouteTraffic` messages.
+    ///
+    /// # Errors
+    /// Returns an error if the proxy does not respond, or is older than 0.5.
+    pub async fn take_traffic(&mut self) -> Result<Vec<u8>, Error> {
+        Ok(self.call(Command::TakeTraffic(()), &[]).await?.0.reports)
+    }
+
+    /// Requests the paths of the route `KIND/NAMESPACE/NAME`. The result has the format of [`Self::take_traffic`].
+    ///
+    /// # Errors
+    /// Returns an error if the proxy does not respond, or is older than 0.5.
+    pub async fn check(&mut self, route: &str) -> Result<Vec<u8>, Error> {
+        Ok(self.call(Command::Check(route.to_owned()), &[]).await?.0.reports)
+    }
+
     /// Makes the proxy close its sockets, and exit after its last connection.
     ///
     /// # Errors

@@ -24,7 +24,7 @@ const SOCKETS_MAX: usize = 250;
 
 #[derive(Message)]
 pub struct Request {
-    #[prost(oneof = "Command", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "Command", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub command: Option<Command>,
 }
 
@@ -41,6 +41,11 @@ pub enum Command {
     Metrics(String),
     #[prost(message, tag = "5")]
     Drain(()),
+    #[prost(message, tag = "6")]
+    TakeTraffic(()),
+    /// With the route's `KIND/NAMESPACE/NAME`.
+    #[prost(string, tag = "7")]
+    Check(String),
 }
 
 /// The listener port of each attached descriptor.
@@ -59,6 +64,9 @@ pub struct Reply {
     pub text: String,
     #[prost(message, required, tag = "3")]
     pub ports: Ports,
+    /// Traffic reports, each after its length.
+    #[prost(bytes = "vec", tag = "4")]
+    pub reports: Vec<u8>,
 }
 
 pub async fn send(stream: &mut UnixStream, message: &impl Message, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {

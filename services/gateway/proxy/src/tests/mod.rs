@@ -9,3 +9,4 @@ mod protocols;
 mod routing;
 mod sharing;
 mod tls;
+mod traffic;

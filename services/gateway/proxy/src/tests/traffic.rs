@@ -1,0 +1,51 @@
+//! The records of a route's requests, and its check.
+
+use gateway_table::Policy;
+use prost::Message as _;
+use tokio::net::TcpSocket;
+
+use super::harness::*;
+use crate::traffic::Report;
+
+const ROUTE: &str = "Ingress/shop/web";
+
+/// The socket reserves a port that refuses connections.
+async fn start() -> (Proxy, TcpSocket) {
+    let (mut proxy, closed) = (Proxy::start(Vec::new()).await, TcpSocket::new_v4().unwrap());
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let private = Policy { allowed_sources: vec!["127.0.0.1".into()], ..Policy::default() };
+    let rules = vec![rule("/", "a"), rule("/dead", "dead"), with_policy("/private", private), rule("/taken", "a")];
+    proxy
+        .change(|table| {
+            table.backends.insert("dead".into(), backend(&[closed.local_addr().unwrap()]));
+            table.routes.insert("Ingress/shop/first".into(), route(&["shop.test"], vec![rule("/taken", "a")]));
+            table.routes.insert(format!("{ROUTE}/shop.test"), route(&["shop.test"], rules));
+        })
+        .await;
+    (proxy, closed)
+}
+
+#[tokio::test]
+async fn requests_are_reported_once_and_without_queries() {
+    let (mut proxy, _closed) = start().await;
+    proxy.send("GET /", "shop.test", "").await;
+    for _ in 0..6 {
+        proxy.send("GET /dead?token=1", "shop.test", "").await;
+    }
+    let report = Report::decode_length_delimited(proxy.control.take_traffic().await.unwrap().as_slice()).unwrap();
+    assert_eq!(report.counts.unwrap().requests, [0, 0, 1, 0, 0, 6]);
+    assert!(report.last_success_ms > 0);
+    let errors = Vec::from_iter(report.errors.iter().map(|error| (error.path.as_str(), error.reason.as_str())));
+    assert_eq!(errors, [("/dead", "Refused"); 4]);
+    assert!(proxy.control.take_traffic().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn check_obeys_restrictions_skips_other_routes_and_is_not_counted() {
+    let (mut proxy, _closed) = start().await;
+    let report = Report::decode_length_delimited(proxy.control.check(ROUTE).await.unwrap().as_slice()).unwrap();
+    let checks = Vec::from_iter(report.checks.iter().map(|one| (one.path.as_str(), one.status, one.reason.as_str())));
+    assert_eq!(checks, [("/", 200, "Response"), ("/dead", 502, "Refused"), ("/private", 403, "Gateway")]);
+    assert!(proxy.control.take_traffic().await.unwrap().is_empty());
+    assert!(proxy.control.check("Ingress/shop").await.unwrap().is_empty());
+}

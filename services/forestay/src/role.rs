@@ -375,7 +375,9 @@ impl ProcessContext {
             return Ok(());
         }
         let gateways = settings.node_directories().gateways();
+        let proxies = gateways.clone();
         let mut options = kubelet::Options {
+            gateway_traffic: Some(Arc::new(move |checked| Box::pin(gateway_node::traffic(proxies.clone(), checked)))),
             gateway_metrics: Some(Arc::new(move || Box::pin(gateway_node::metrics(gateways.clone())))),
             pause_binary: settings.pause_binary(),
             listen: Some(settings.local().listen(settings.ports.kubelet_port)),

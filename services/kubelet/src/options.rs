@@ -49,6 +49,9 @@ pub enum PodNetwork {
 
 /// Collects the Prometheus metrics of this node's gateway proxies.
 pub type GatewayMetrics = Arc<dyn Fn() -> futures::future::BoxFuture<'static, String> + Send + Sync>;
+/// Takes the traffic reports of each gateway proxy or, given a route, those of its check.
+pub type GatewayTraffic =
+    Arc<dyn Fn(Option<String>) -> futures::future::BoxFuture<'static, Vec<Vec<u8>>> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct Options {
@@ -137,6 +140,8 @@ pub struct Options {
     pub is_beside_control_plane: bool,
     /// The source of `/metrics/gateways`.
     pub gateway_metrics: Option<GatewayMetrics>,
+    /// The source of `forestay.node.v1.Traffic`.
+    pub gateway_traffic: Option<GatewayTraffic>,
     /// Processes and threads that a pod may have; None: any number.
     pub pod_pids_max: Option<u32>,
     /// How long a node that was registered before waits for an API server until it starts its static pods.
@@ -220,6 +225,7 @@ impl Default for Options {
             system_logs: None,
             is_beside_control_plane: false,
             gateway_metrics: None,
+            gateway_traffic: None,
             pod_pids_max: None,
             api_wait: Duration::from_secs(5),
             node_starts: None,

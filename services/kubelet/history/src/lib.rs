@@ -1,6 +1,6 @@
-//! What a node retains about deleted pods and resource usage (design 0070).
+//! What a node retains about deleted pods, resource usage and traffic (design 0070).
 //!
-//! Both stores are bounded and expendable: damaged files are discarded, and no failure here may affect a pod.
+//! The stores are bounded and expendable: damaged files are discarded, and no failure here may affect a pod.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod deleted_pods;
@@ -10,4 +10,5 @@ mod ring;
 pub mod selector;
 #[cfg(test)]
 mod tests;
+pub mod traffic;
 pub mod usage;

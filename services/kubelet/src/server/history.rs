@@ -65,7 +65,7 @@ impl NodeHistory for HistoryService {
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     let permit = THREADS.acquire().await;
     let done = tasks::blocking(move || {
         let _permit = permit;

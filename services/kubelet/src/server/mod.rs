@@ -19,6 +19,7 @@ pub mod stats;
 mod stream_budget;
 mod streaming;
 mod summary;
+pub mod traffic;
 pub mod usage_sampler;
 mod volume_directories;
 mod volume_moves;
@@ -52,6 +53,7 @@ use proto::{
         network_server::NetworkServer,
         node_history_server::NodeHistoryServer,
         node_server::{Node, NodeServer},
+        traffic_server::TrafficServer,
         volume_directories_server::VolumeDirectoriesServer,
         volume_moves_server::VolumeMovesServer,
         volumes_server::VolumesServer,
@@ -109,6 +111,7 @@ pub struct NodeService {
     dns: ClusterDns,
     volumes: Option<(VolumeData, Arc<UsageMeter>, Vec<Threshold>)>,
     history: Option<(Arc<DeletedPods>, Arc<Mutex<UsageHistory>>)>,
+    traffic: Option<Arc<traffic::TrafficCollector>>,
     imported_images: Option<Arc<ImportedImages>>,
     /// False only in tests without TLS.
     requires_administrator: bool,
@@ -132,6 +135,7 @@ impl NodeService {
             dns: ClusterDns::default(),
             volumes: None,
             history: None,
+            traffic: None,
             imported_images: None,
             requires_administrator,
         }
@@ -153,6 +157,10 @@ impl NodeService {
     #[must_use]
     pub fn with_history(self, deleted_pods: Arc<DeletedPods>, usage: Arc<Mutex<UsageHistory>>) -> Self {
         Self { history: Some((deleted_pods, usage)), ..self }
+    }
+
+    pub fn with_traffic(self, collector: Arc<traffic::TrafficCollector>) -> Self {
+        Self { traffic: Some(collector), ..self }
     }
 
     /// With the DNS that pods ask.
@@ -196,6 +204,9 @@ impl NodeService {
                 deleted_pods,
                 usage,
             }));
+        }
+        if let Some(collector) = self.traffic.clone() {
+            routes.add_service(TrafficServer::new(traffic::TrafficService { node: self.clone(), collector }));
         }
         routes.add_service(NodeServer::new(self));
         let router = http.add_to(routes.routes().into_axum_router());

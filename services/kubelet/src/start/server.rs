@@ -18,6 +18,7 @@ use crate::{
         ephemeral_usage::EphemeralMeter,
         http_api::{HttpApi, NodeDetails, access::Access, configuration::configuration, system_logs::SystemLogs},
         stats::StatsProvider,
+        traffic::TrafficCollector,
         usage_sampler::UsageSampler,
     },
     volume_data::{UsageMeter, VolumeData},
@@ -66,6 +67,11 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         };
         service = service.with_history(deleted_pods, sampler.history.clone());
         tasks.spawn("usage history", sampler.run(shutdown.clone()));
+    }
+    if let Some(proxies) = options.gateway_traffic.clone() {
+        let collector = TrafficCollector::new(&options.root_dir, proxies);
+        service = service.with_traffic(collector.clone());
+        tasks.spawn("traffic history", collector.run(shutdown.clone()));
     }
     let details = NodeDetails {
         name: options.node_name.clone(),

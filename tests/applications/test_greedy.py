@@ -154,6 +154,10 @@ def grpc(caller: Caller) -> Iterator[tuple[str, Load]]:
     yield "overlapping sets", Load(API, 1, caller.call(4, f"{OBJECTS}/Watch", sets))
     yield "dense messages", Load(API, 4, caller.call(4, f"{OBJECTS}/Watch", field(1, b"") * (caller.message_limit // 2)))
     yield "unfinished transactions", caller.unfinished_calls("api.v1.Transactions/Commit")
+    routes = field(2, caller.tenant.name.encode())
+    yield "traffic", Load(API, 4, caller.call(100, "node.v1.Traffic/ListTraffic", routes))
+    check = routes + field(3, b"site") + field(6, 1)
+    yield f"checks of {caller.tenant.site}", Load(API, 4, caller.call(100, "node.v1.Traffic/ListTraffic", check))
 
 
 def console(caller: Caller) -> Iterator[tuple[str, Load]]:

@@ -25,7 +25,7 @@ use proto::forestay::{
     api::v1::{history_server::HistoryServer, objects_server::ObjectsServer, transactions_server::TransactionsServer},
     node::v1::{
         images_server::ImagesServer, network_server::NetworkServer, node_history_server::NodeHistoryServer,
-        node_server::NodeServer, volume_directories_server::VolumeDirectoriesServer,
+        node_server::NodeServer, traffic_server::TrafficServer, volume_directories_server::VolumeDirectoriesServer,
         volume_moves_server::VolumeMovesServer, volumes_server::VolumesServer,
     },
 };
@@ -68,6 +68,9 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let node_history = NodeHistoryServer::new(node_history::NodeHistoryService(api.clone()))
         .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);
+    let traffic = TrafficServer::new(node_history::NodeHistoryService(api.clone()))
+        .max_decoding_message_size(OPEN_REQUEST_BYTES_MAX)
+        .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let node = NodeServer::new(node::NodeService { api }).max_decoding_message_size(BODY_BYTES_MAX);
     health.set_serving::<ObjectsServer<ObjectsService>>().await;
     health.set_serving::<NodeServer<node::NodeService>>().await;
@@ -76,6 +79,7 @@ pub async fn routes(api: Arc<Api>, routes: Routes, is_audited: bool) -> Routes {
     let routes = routes
         .add_service(node)
         .add_service(node_history)
+        .add_service(traffic)
         .add_service(images)
         .add_service(volumes)
         .add_service(volume_directories)

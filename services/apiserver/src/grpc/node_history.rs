@@ -1,4 +1,4 @@
-//! `forestay.node.v1.NodeHistory` for the whole cluster.
+//! `forestay.node.v1.NodeHistory` and `Traffic` for the whole cluster.
 
 use std::sync::Arc;
 
@@ -36,5 +36,13 @@ impl wire::node_history_server::NodeHistory for NodeHistoryService {
     async fn list_usage(&self, request: Request<wire::ListUsageRequest>) -> RpcResult<wire::ListUsageResponse> {
         let state = RequestState::of_extensions(request.extensions());
         node_history::usage(&self.0, &state, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+}
+
+#[tonic::async_trait]
+impl wire::traffic_server::Traffic for NodeHistoryService {
+    async fn list_traffic(&self, request: Request<wire::ListTrafficRequest>) -> RpcResult<wire::ListTrafficResponse> {
+        let state = RequestState::of_extensions(request.extensions());
+        node_history::traffic::list(&self.0, &state, request.into_inner()).await.map(Response::new).map_err(status)
     }
 }

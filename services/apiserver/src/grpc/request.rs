@@ -88,6 +88,7 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         }
         "node.v1.NodeHistory/DeletedPodLogs" => one(deleted_pod_logs),
         "node.v1.NodeHistory/ListUsage" => one(list_usage),
+        "node.v1.Traffic/ListTraffic" => one(list_traffic),
         "node.v1.Images/List" => {
             one(|_, sent| Ok(of_node(Verb::Get, "proxy", decode::<node::ListImagesRequest>(sent)?.node)))
         }
@@ -305,6 +306,13 @@ fn deleted_pod_logs(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
 fn list_usage(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
     let request: node::ListUsageRequest = decode(sent)?;
     Ok(of_retained(request.kind(), request.selector))
+}
+
+fn list_traffic(_: &Api, sent: Bytes) -> Result<Vec<RequestInfo>> {
+    let request: node::ListTrafficRequest = decode(sent)?;
+    let (verb, [_, group, resource]) = node_history::traffic::access(&request)?;
+    let target = core(resource, request.namespace, request.name, "");
+    Ok(vec![info(verb, wire::Target { group: group.to_owned(), ..target })])
 }
 
 fn of_retained(kind: node::UsageKind, selector: Option<node::HistorySelector>) -> Vec<RequestInfo> {

@@ -202,6 +202,7 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
             (framed(&request), "create - pods portforward default n1")
         }
         "NodeHistory/ListDeletedPods" | "NodeHistory/ListUsage" => (empty, "list - pods - - -"),
+        "Traffic/ListTraffic" => (empty, "list networking.k8s.io ingresses - - -"),
         "NodeHistory/DeletedPodLogs" => {
             let request = Some(node::LogsRequest { target: pod, ..Default::default() });
             (framed(&node::DeletedPodLogsRequest { request, node: String::new() }), "get - pods log default n1")

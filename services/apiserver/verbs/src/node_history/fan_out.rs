@@ -7,6 +7,7 @@ use apiserver_storage::keys;
 use futures::{StreamExt as _, stream};
 use objects::{
     condition,
+    load_balancer::gateway_nodes,
     node::{has_stock_kubelet, kubelet_port},
 };
 use prost::Message as _;
@@ -16,7 +17,7 @@ use proto::{
     k8s::core::v1::Node,
 };
 use tokio::{
-    sync::Semaphore,
+    sync::{Semaphore, SemaphorePermit},
     time::{Instant, timeout, timeout_at},
 };
 use tonic::{Code, Response, Status, transport::Channel};
@@ -25,22 +26,38 @@ use crate::Api;
 
 const TIMEOUT: Duration = Duration::from_secs(4);
 const NODES_AT_ONCE: usize = 64;
-const RESPONSE_BYTES_MAX: usize = 6 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 6 << 20;
 /// Log requests are exempt from priority and fairness, so this bounds their memory.
 static FAN_OUTS: Semaphore = Semaphore::const_new(32);
 
 pub(super) type Client = NodeHistoryClient<Channel>;
+/// Nodes by name, each with its channel or the reason that it has none.
+type Channels = Vec<(String, Result<Channel, String>)>;
 
 /// Passes each response to `add`, and returns the nodes without one. An empty `only` selects all nodes.
 pub(super) async fn ask_nodes<T, F: Future<Output = Result<Response<T>, Status>>>(
     api: &Api,
     only: &str,
     ask: impl Fn(Client) -> F,
-    mut add: impl FnMut(&str, T),
+    add: impl FnMut(&str, T),
 ) -> Result<Vec<SkippedNode>> {
-    let busy = |_| StatusError::too_many_requests("too many node history requests: try again later", 1);
-    let _permit = timeout(TIMEOUT, FAN_OUTS.acquire()).await.map_err(busy)?;
-    let clients = clients(api, only).await?;
+    let _permit = permit().await?;
+    let ask = move |channel: Channel| ask(Client::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX));
+    Ok(ask_each(clients(api, only).await?, "0.4", ask, add).await)
+}
+
+pub(super) async fn permit() -> Result<SemaphorePermit<'static>> {
+    let busy = || StatusError::too_many_requests("too many node history requests: try again later", 1);
+    timeout(TIMEOUT, FAN_OUTS.acquire()).await.map_err(|_| busy())?.map_err(|_| busy())
+}
+
+/// `version` is the first release that serves the request.
+pub(super) async fn ask_each<T, F: Future<Output = Result<Response<T>, Status>>>(
+    clients: Channels,
+    version: &str,
+    ask: impl Fn(Channel) -> F,
+    mut add: impl FnMut(&str, T),
+) -> Vec<SkippedNode> {
     let (deadline, mut requests, mut skipped) = (Instant::now() + TIMEOUT, Vec::new(), Vec::new());
     for (name, client) in clients {
         match client.map(&ask) {
@@ -56,7 +73,7 @@ pub(super) async fn ask_nodes<T, F: Future<Output = Result<Response<T>, Status>>
                 continue;
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                "it runs a Forestay version earlier than 0.4".to_owned()
+                format!("it runs a Forestay version earlier than {version}")
             }
             Ok(Err(status)) => status.message().to_owned(),
             Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
@@ -64,10 +81,22 @@ pub(super) async fn ask_nodes<T, F: Future<Output = Result<Response<T>, Status>>
         skipped.push(SkippedNode { name, reason });
     }
     skipped.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(skipped)
+    skipped
 }
 
-async fn clients(api: &Api, only: &str) -> Result<Vec<(String, Result<Client, String>)>> {
+/// Other nodes are not asked, so they cannot make a route appear broken.
+pub(super) async fn gateways(api: &Api) -> Result<Channels> {
+    let prefix = keys::resource_prefix(api.find("", "nodes").ok_or_else(StatusError::unknown_resource)?);
+    let (mut nodes, mut channels) = (Vec::new(), Vec::new());
+    api.objects.for_each(&prefix, 0, |entry| nodes.extend(proto::envelope::metadata(&entry.raw).ok())).await?;
+    let names = gateway_nodes(&nodes);
+    for name in names {
+        channels.extend(clients(api, &name).await?);
+    }
+    Ok(channels)
+}
+
+async fn clients(api: &Api, only: &str) -> Result<Channels> {
     let mut clients = Vec::new();
     // Hollow nodes have no port, and retain nothing.
     let mut add = |node: Option<Node>| {
@@ -83,7 +112,7 @@ async fn clients(api: &Api, only: &str) -> Result<Vec<(String, Result<Client, St
     Ok(clients)
 }
 
-fn client(api: &Api, node: &Node) -> Result<Client, String> {
+fn client(api: &Api, node: &Node) -> Result<Channel, String> {
     let ready = node.status.as_ref().and_then(|status| condition::find(&status.conditions, condition::READY));
     if ready.is_some_and(|ready| ready.status == condition::UNKNOWN) {
         return Err("it is unreachable".to_owned());
@@ -92,5 +121,5 @@ fn client(api: &Api, node: &Node) -> Result<Client, String> {
         return Err("it runs the upstream Kubernetes kubelet".to_owned());
     }
     let channel = api.connections.backends.kubelets.channel(&node.meta().name, node);
-    Ok(Client::new(channel.map_err(|error| error.message().to_owned())?).max_decoding_message_size(RESPONSE_BYTES_MAX))
+    channel.map_err(|error| error.message().to_owned())
 }

@@ -1,6 +1,7 @@
 //! Deleted pods and past usage, gathered from the nodes that retain them (design 0070).
 
 mod fan_out;
+pub mod traffic;
 mod visibility;
 
 use std::{cmp::Reverse, collections::BTreeMap};

@@ -104,7 +104,7 @@ fn of_class(snapshot: &Snapshot, object: &ObjectRef, named: Option<&str>, steps:
     Some(Cause::new(text).run(remedy, command!("stay edit {}", argument(object))))
 }
 
-fn backends(spec: &IngressSpec) -> impl Iterator<Item = &IngressBackend> {
+pub fn backends(spec: &IngressSpec) -> impl Iterator<Item = &IngressBackend> {
     let http = spec.rules.iter().filter_map(|rule| rule.ingress_rule_value.as_ref()?.http.as_ref());
     spec.default_backend.iter().chain(http.flat_map(|http| &http.paths).filter_map(|path| path.backend.as_ref()))
 }

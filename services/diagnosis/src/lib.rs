@@ -14,6 +14,7 @@
 
 pub mod alerts;
 mod autoscaler;
+mod backends;
 mod budget;
 mod claim;
 mod claim_recovery;
@@ -60,6 +61,7 @@ mod sockets;
 mod steps;
 mod survey;
 mod suspects;
+pub mod traffic;
 pub mod undo;
 mod workload;
 

@@ -67,6 +67,9 @@ pub fn of_gateway(object: &ObjectRef, report: &Report, steps: &mut Steps) -> Opt
 
 /// Why clients cannot use a host name. Wrong DNS comes first, because it also prevents certificates.
 pub fn of_hosts(snapshot: &Snapshot, object: &ObjectRef, report: &Report, steps: &mut Steps) -> Option<Cause> {
+    if snapshot.is_for_release() {
+        return None;
+    }
     let mut causes = Vec::new();
     for (index, host) in report.hosts.iter().enumerate() {
         let is_in_dns = !host.name.starts_with('*') && host.name.rsplit('.').next() != Some("localhost");

@@ -7,7 +7,7 @@ use proto::{
     Object,
     forestay::{
         api::v1::Change,
-        node::v1::{DeletedPod, Observation, UsageSeries},
+        node::v1::{DeletedPod, ListTrafficResponse, Observation, UsageSeries},
     },
 };
 
@@ -34,6 +34,10 @@ pub enum Query {
     Observation { namespace: String, pod: String },
     /// The space that the claims of a namespace use.
     ClaimUsage { namespace: String },
+    /// The requests of a route or, without a name, of all routes of its kind in the namespace.
+    Traffic(ObjectRef),
+    /// How a route responds now.
+    RouteCheck(ObjectRef),
     /// The latest changes of an object, a resource or a namespace.
     Changes(Target),
     /// Whether a TCP port of a pod accepts connections: at its address, or at its localhost.
@@ -65,6 +69,7 @@ pub enum QueryResult {
     DeletedPods(Vec<DeletedPod>),
     Observation(Observation),
     Usage(Vec<UsageSeries>),
+    Traffic(ListTrafficResponse),
     Changes(Vec<Change>),
     /// Why nobody accepts the connection.
     Port(Result<(), String>),
@@ -89,6 +94,7 @@ impl fmt::Display for Query {
             }
             Self::DeletedPods(object) => write!(out, "deleted pods in {}", object.namespace),
             Self::ClaimUsage { namespace } => write!(out, "volume usage in {namespace}"),
+            Self::Traffic(route) | Self::RouteCheck(route) => write!(out, "route traffic in {}", route.namespace),
             Self::Host(name) => write!(out, "the address of {name}"),
             Self::Changes(_) => out.write_str("the history"),
             Self::Port { namespace, .. } | Self::Observation { namespace, .. } => {

@@ -9,8 +9,8 @@ use proto::{
     forestay::{
         api::v1::{ListChangesRequest, View},
         node::v1::{
-            Container, DeletedPodLogsRequest, Endpoint, HistorySelector, ListDeletedPodsRequest, ListUsageRequest,
-            LogsRequest, LogsResponse, Observe, PortForwardRequest, Probe, ProbeRequest, UsageKind,
+            Container, DeletedPodLogsRequest, Endpoint, HistorySelector, ListDeletedPodsRequest, ListTrafficRequest,
+            ListUsageRequest, LogsRequest, LogsResponse, Observe, PortForwardRequest, Probe, ProbeRequest, UsageKind,
             network_client::NetworkClient, node_client::NodeClient, probe,
         },
     },
@@ -196,6 +196,8 @@ async fn read(source: &Source, query: &Query) -> Result<QueryResult, Error> {
         }
         Query::DeletedPods(object) => within_timeout(deleted_pods(client, object)).await,
         Query::ClaimUsage { namespace } => within_timeout(claim_usage(client, namespace)).await,
+        Query::Traffic(route) => within_timeout(traffic(client, route, false)).await,
+        Query::RouteCheck(route) => within_timeout(traffic(client, route, true)).await,
         Query::Host(name) => within_timeout(async { Ok(resolve(name).await) }).await,
         Query::Changes(target) => changes(client, target).await,
         Query::Observation { namespace, pod } => {
@@ -261,6 +263,12 @@ async fn claim_usage(client: &Client, namespace: &str) -> Result<QueryResult, to
         ..ListUsageRequest::default()
     };
     Ok(QueryResult::Usage(client.node_history().list_usage(request).await?.into_inner().series))
+}
+
+async fn traffic(client: &Client, route: &ObjectRef, check: bool) -> Result<QueryResult, tonic::Status> {
+    let ObjectRef { kind, namespace, name, .. } = route.clone();
+    let request = ListTrafficRequest { kind, namespace, name, check, ..ListTrafficRequest::default() };
+    Ok(QueryResult::Traffic(client.traffic().list_traffic(request).await?.into_inner()))
 }
 
 async fn observe(mut network: NetworkClient<Channel>, pod: Container) -> Result<QueryResult, tonic::Status> {

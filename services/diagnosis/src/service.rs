@@ -286,7 +286,7 @@ fn from_outside(
             format!("only nodes that run its pods accept external traffic (externalTrafficPolicy): {}", listed(&nodes));
         steps.ok(object.clone(), finding);
     }
-    if !is_balanced {
+    if !is_balanced || snapshot.is_for_release() {
         return None;
     }
     let addresses =

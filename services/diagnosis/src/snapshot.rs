@@ -6,6 +6,7 @@
 pub mod cluster;
 mod evidence;
 mod redaction;
+mod traffic;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -190,6 +191,7 @@ pub struct Snapshot {
     is_redacted: bool,
     /// Namespaced resources are not listed across all namespaces.
     is_confined: bool,
+    is_for_release: bool,
     /// Whether ports of pods are tried, and the network from them.
     tries_ports: bool,
     /// Namespace and name of the pod from which Services are tried; without one, any that may.
@@ -321,6 +323,7 @@ impl Snapshot {
             is_whole: self.is_whole,
             is_redacted: self.is_redacted,
             is_confined: self.is_confined,
+            is_for_release: self.is_for_release,
             tries_ports: self.tries_ports,
             client: self.client.clone(),
             missing: self.missing.clone(),
@@ -483,6 +486,9 @@ impl Snapshot {
         if self.is_redacted && has_output {
             return None;
         }
+        if self.is_for_release && matches!(query, Query::RecentLog { .. }) {
+            return None;
+        }
         let known = self.results.get(&query);
         if known.is_none() && may_ask {
             self.is_known(query);
@@ -511,6 +517,10 @@ impl Snapshot {
 
     /// Whether a TCP port of a pod accepts connections, or why not; `None` if that is not known.
     pub fn port(&self, pod: &Pod, port: i32, at_localhost: bool) -> Option<Result<(), &str>> {
+        if self.is_for_release {
+            // Simulated pods accept no connections, and cannot be observed either.
+            self.observation(pod)?;
+        }
         let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
         let query = Query::Port { namespace, pod: name, port, at_localhost };
         let QueryResult::Port(accepted) = self.result(query, self.tries_ports)? else { return None };

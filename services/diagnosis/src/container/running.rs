@@ -48,6 +48,10 @@ const OOM_INTERVAL_SECONDS: u64 = 3600;
 
 /// Examines the oldest ready pods, which are the most likely to have outdated configuration, and the newest one.
 pub fn of_pods(snapshot: &Snapshot, pods: &[&Arc<Pod>], steps: &mut Steps) -> Option<Cause> {
+    // Visitors can exhaust a container's memory or fill its volume.
+    if snapshot.is_for_release() {
+        return None;
+    }
     let mut ready: Vec<&Arc<Pod>> = pods.iter().copied().filter(|pod| is_live(pod) && is_ready(pod)).collect();
     ready.sort_by_key(|pod| pod.meta().creation_timestamp.as_ref().map(|time| time.seconds));
     let newest = ready.pop();

@@ -9,6 +9,7 @@ mod limits;
 mod placement;
 mod pods;
 mod quota;
+mod reachability;
 mod references;
 mod report;
 
@@ -99,6 +100,7 @@ fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workloa
         references::assume_root_ca(&mut after, &workload.template);
     }
     claims::observe(&mut after, declared, workloads);
+    let before = snapshot.copy().for_release();
     let mut quotas = Quotas::of(snapshot, declared);
     let mut cluster = cluster::of(&after);
     let names: BTreeSet<_> = declared.iter().map(|one| ObjectPlan::of(one).object).collect();
@@ -109,6 +111,7 @@ fn place(snapshot: &Snapshot, declared: &[Declared], workloads: &[Option<Workloa
         if one.change == Change::Configured && [ConfigMap::ARM, Secret::ARM].contains(&one.object.arm) {
             planned.problems = references::broken_readers(snapshot, &after, &planned.object, &names);
         }
+        reachability::check((&before, &after), one, workloads, &mut planned);
         let mut workload = workload.clone();
         if let Some(workload) = workload.as_mut().filter(|workload| workload.refusal.is_empty())
             && let Some(missing) = references::of_pod(&after, &workload.template)

@@ -44,7 +44,7 @@ pub struct ObjectPlan {
     /// The changed lines of YAML, each after `-`, `+` or a space.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub diff: Vec<String>,
-    /// Missing references that would keep later pods from starting.
+    /// Missing references that would keep later pods from starting, and why a Service would stop working.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
     /// Other missing references.

@@ -3,9 +3,11 @@
 //! This file does the I/O. The decisions are in `monitor`.
 
 pub(crate) mod affected;
+mod baseline;
 pub(crate) mod monitor;
 mod outcome;
 mod rollout;
+mod serving;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,6 +29,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::MetadataValue;
 
+pub use baseline::Baseline;
 pub use outcome::{Outcome, Problem, Verdict};
 
 use crate::{

@@ -67,7 +67,7 @@ pub struct Apply {
     #[command(flatten)]
     pub deletion_flags: DeletionFlags,
     /// Apply all objects or none. With --wait, restart pods whose configuration changed, and roll back if the workloads
-    /// are not ready within --timeout (5m by default)
+    /// are not ready within --timeout (5m by default), or a Service or route breaks
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub atomic: bool,
     /// With --atomic --wait, how long the workloads must stay ready [default: 10s]

@@ -1,6 +1,7 @@
 //! `stay top`: the live view, or the CPU and memory that nodes and pods use.
 
 mod history;
+mod routes;
 
 use std::cmp::Reverse;
 
@@ -43,6 +44,8 @@ pub enum TopOf {
     Pods(TopPods),
     #[command(visible_aliases = ["claim", "pvc"])]
     Claims(TopClaims),
+    #[command(visible_aliases = ["route", "ingress"])]
+    Routes(routes::TopRoutes),
 }
 
 /// Show resource usage for nodes, both in absolute terms and as a percentage of allocatable resources
@@ -126,6 +129,7 @@ impl Top {
             Some(TopOf::Nodes(nodes)) => nodes.run(session, streams).await?,
             Some(TopOf::Pods(pods)) => pods.run(session, streams).await?,
             Some(TopOf::Claims(claims)) => claims.run(session, streams).await?,
+            Some(TopOf::Routes(routes)) => routes.run(session, streams).await?,
             None if live::is_present() => {
                 return live::run(
                     session,

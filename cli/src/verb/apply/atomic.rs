@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow, bail};
 use api_client::Error;
 use diagnosis::{
     history::{SECRETS_NOT_KEPT, keeps_secret_values},
-    readiness::{self, Options, Verdict},
+    readiness::{self, Baseline, Options, Verdict},
 };
 use proto::{
     codec::ResourceInfo,
@@ -42,8 +42,16 @@ impl Apply {
             // Separates the release from its rollback, which uses the session of the process.
             session: Some(format!("{:016x}", rand::random::<u64>())),
         };
-        let mut release =
-            Release { apply: self, session, manifests, planned, namespace, options, stored: Stored::default() };
+        let mut release = Release {
+            apply: self,
+            session,
+            manifests,
+            planned,
+            namespace,
+            options,
+            baseline: Baseline::default(),
+            stored: Stored::default(),
+        };
         tokio::select! {
             result = Box::pin(release.run(streams)) => return result,
             Ok(()) = tokio::signal::ctrl_c() => {}
@@ -56,6 +64,11 @@ impl Release<'_> {
     async fn run(&mut self, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         let waits = self.apply.deletion_flags.wait && self.apply.write_flags.dry_run == DryRun::None;
         let deferred = if waits { self.defer_deletions().await? } else { Vec::new() };
+        if waits {
+            let objects = Vec::from_iter(self.planned.iter().map(Planned::reference));
+            let source = self.session.diagnosis_source()?;
+            self.baseline = Baseline::read(&source, &objects).await.context("nothing was applied")?;
+        }
         match (self.store(streams).await, self.stored.revisions.first().copied()) {
             (Ok(true), _) => self.stored.is_complete = true,
             (Err(error), first) if first.is_none() || self.stored.is_in_doubt => {
@@ -136,7 +149,8 @@ impl Release<'_> {
         if !Box::pin(readiness::restart_hints(source.clone(), &unchanged)).await.is_empty() {
             objects.extend(unchanged);
         }
-        let outcome = readiness::wait(source, &objects, &self.options, |text| note(streams, text)).await;
+        let outcome = readiness::wait(source.clone(), &objects, &self.options, |text| note(streams, text)).await;
+        let outcome = self.baseline.verify(&source, outcome, &self.options, |text| note(streams, text)).await;
         if !outcome.is_ready() || !outcome.workloads.is_empty() {
             note(streams, &format!("{outcome}."));
         }

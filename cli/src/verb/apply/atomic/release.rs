@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
 use api_client::Error;
-use diagnosis::{history::keeps_secret_values, readiness::Options};
+use diagnosis::{
+    history::keeps_secret_values,
+    readiness::{Baseline, Options},
+};
 use proto::{
     Object,
     forestay::api::v1::{CommitRequest, CommitResponse, Write},
@@ -37,6 +40,7 @@ pub struct Release<'a> {
     /// The namespace in which the history is read.
     pub namespace: String,
     pub options: Options,
+    pub baseline: Baseline,
     pub stored: Stored,
 }
 

@@ -52,7 +52,8 @@ impl Release<'_> {
         let objects = Vec::from_iter(plan.steps.into_iter().map(|step| step.object).chain(workloads));
         let (timeout, stable_for) = (self.options.timeout.max(TIMEOUT_MIN), self.options.stable_for);
         let options = Options { timeout, stable_for, program: PROGRAM, session: None };
-        let outcome = readiness::wait(source, &objects, &options, |text| note(streams, text)).await;
+        let outcome = readiness::wait(source.clone(), &objects, &options, |text| note(streams, text)).await;
+        let outcome = self.baseline.verify(&source, outcome, &options, |text| note(streams, text)).await;
         match (outcome.is_ready(), outcome.workloads.is_empty()) {
             (true, true) => anyhow!(undone),
             (true, false) => anyhow!("{undone}; {outcome} again"),

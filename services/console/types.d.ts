@@ -354,6 +354,7 @@ declare namespace Why {
 
   interface Diagnosis {
     object: ObjectRef;
+    verdict: "working" | "unknown" | "warning" | "failing";
     steps: { object: ObjectRef; finding: string; isProblem: boolean; evidence?: string[] }[];
     cause: string;
     remedies: { text: string; command?: string }[];

@@ -30,7 +30,7 @@ def test_one_command_publishes_a_deployment_and_why_explains_its_failures(ns: Na
 
     eventually(lambda: status(url) == "200")
     assert status(f"http://{host}/a").endswith(f"{url}/a")
-    assert "comes from the application" in cause(ns, f"{url}/missing", 0)
+    assert "serves this URL" in cause(ns, f"{url}/missing", 0)
     assert "unchanged" in ns.stay("expose", "deployment/web", "--host", host).out
 
     cluster.add_host(f"old.{host}", "10.9.8.7")
@@ -55,7 +55,7 @@ def test_one_command_publishes_a_deployment_and_why_explains_its_failures(ns: Na
     ns.stay("create", "service", "clusterip", "empty", "--tcp=80")
     ns.stay("create", "ingress", "two", f"--rule=two.{host}/*=web:80", f"--rule=two.{host}/.api*=empty:80")
     cluster.add_host(f"two.{host}", cluster.address)
-    eventually(lambda: "comes from the application" in cause(ns, f"http://two.{host}/cart", 0))
+    eventually(lambda: "serves this URL" in cause(ns, f"http://two.{host}/cart", 0))
     assert "service/empty" in cause(ns, f"http://two.{host}/.api/a")
 
     ns.stay("scale", "deployment/web", "--replicas=0")

@@ -74,7 +74,7 @@ def test_bad_helm_upgrade_is_found_and_undone_after_its_pods_are_gone(shop: Shop
     answer = why(ns, offer, "deployment/web")
     assert "rollout undo" not in answer
     run_offered(ns, "undo", answer, "--yes", "--wait")
-    answer = why(ns, r"(?s)^Nothing is wrong.*An earlier pod failed.*bogus", "deployment/web")
+    answer = why(ns, r"(?s)^No(thing is wrong| problem was found).*An earlier pod failed.*bogus", "deployment/web")
     assert "bogus" in run_offered(ns, "logs", answer)
     shop.upgrade("--set", "web.greeting=again")
 

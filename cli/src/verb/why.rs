@@ -1,7 +1,8 @@
 //! `stay why`: why objects do not work, and what helps.
 
 use diagnosis::{
-    Diagnosis, ObjectRef, Remedy, Step, diagnose, diagnose_address, diagnose_from, diagnose_namespace, route::Address,
+    Diagnosis, ObjectRef, Remedy, Step, Verdict, diagnose, diagnose_address, diagnose_from, diagnose_namespace,
+    diagnose_release, route::Address,
 };
 use health::{Cluster, Severity};
 
@@ -16,7 +17,7 @@ use crate::{
 /// `stay why pod/web`
 #[derive(Debug, clap::Args)]
 pub struct Why {
-    /// Objects to diagnose, as TYPE NAME... or TYPE/NAME..., or one URL; defaults to all failing objects in the namespace
+    /// Objects to diagnose, as TYPE NAME... or TYPE/NAME..., helm/RELEASE, or one URL; defaults to all failing objects in the namespace
     #[arg(value_name = "TYPE NAME | TYPE/NAME")]
     pub words: Vec<String>,
     /// Explain all failing objects in the namespace; this is the default if no object is specified
@@ -60,6 +61,7 @@ async fn of_masters(session: &Session) -> Option<Diagnosis> {
     let object = ObjectRef { kind: "Cluster".to_owned(), name: "masters".to_owned(), ..ObjectRef::default() };
     Some(Diagnosis {
         object: object.clone(),
+        verdict: Verdict::Failing,
         cause: format!("The control plane is reporting an error: {what}."),
         steps: vec![Step { object, finding: what, is_problem: true, ..Step::default() }],
         remedies: vec![Remedy::new("See all errors and suggested fixes", "stay doctor")],
@@ -70,9 +72,18 @@ async fn of_masters(session: &Session) -> Option<Diagnosis> {
 impl Why {
     pub async fn run(self, session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<u8> {
         let source = session.diagnosis_source()?;
-        if self.words.is_empty() {
+        let release = crate::past::helm_release(&self.words)?;
+        if self.words.is_empty() || release.is_some() {
+            anyhow::ensure!(self.from.is_none(), "--from cannot be used with a release: specify a Service instead");
             let namespace = if self.all_namespaces { String::new() } else { session.namespace() };
-            let mut survey = diagnose_namespace(source, &namespace).await?;
+            let mut survey = match release {
+                Some(name) => Box::pin(diagnose_release(source, &namespace, name)).await?.ok_or_else(|| {
+                    anyhow::anyhow!(
+                        "found no objects of the Helm release {name:?} in {namespace}: check `helm list -A`"
+                    )
+                })?,
+                None => diagnose_namespace(source, &namespace).await?,
+            };
             if self.all_namespaces
                 && let Some(problem) = Box::pin(of_masters(session)).await
             {

@@ -46,19 +46,21 @@ pub async fn problems(source: impl Into<Source>, scope: &Scope, includes_logs: b
     if let Some(namespace) = selection.namespace {
         read::pods(&source, &mut snapshot, namespace).await?;
     }
-    let mut problems =
-        read::complete(&source, &mut snapshot, |snapshot| of_selection(snapshot, selection)).await?.problems;
+    let Survey { mut problems, unverified, .. } =
+        read::complete(&source, &mut snapshot, |snapshot| of_selection(snapshot, selection)).await?;
     if !includes_logs {
         snapshot.redact();
         problems = read::complete(&source, &mut snapshot, |snapshot| reworded(snapshot, scope, &problems)).await?;
     }
-    Ok(Survey { problems, waiting: Vec::new(), unreadable: snapshot.unreadable() })
+    Ok(Survey { problems, unverified, unreadable: snapshot.unreadable(), ..Survey::default() })
 }
 
 /// Explains the problems again, using only their objects' names and a redacted snapshot. Pure.
 pub(crate) fn reworded(redacted: &Snapshot, scope: &Scope, problems: &[Diagnosis]) -> Vec<Diagnosis> {
     let positions: BTreeMap<_, _> = problems.iter().map(|problem| &problem.object).zip(0_usize..).collect();
-    let mut reworded = Vec::from_iter(problems.iter().map(|Diagnosis { object, .. }| Diagnosis {
+    let mut reworded = Vec::from_iter(problems.iter().map(|Diagnosis { object, verdict, requests, .. }| Diagnosis {
+        verdict: *verdict,
+        requests: *requests,
         object: object.clone(),
         cause: format!("Container logs show a problem with {object}."),
         remedies: vec![Remedy::new("See the details", command!("stay why {}", argument(object)))],
@@ -66,7 +68,7 @@ pub(crate) fn reworded(redacted: &Snapshot, scope: &Scope, problems: &[Diagnosis
     }));
     each(redacted, scope.selection(), &|object| positions.contains_key(object), &mut |found, _| {
         if let Some(&at) = positions.get(&found.object).filter(|_| found.is_problem()) {
-            reworded[at] = found;
+            reworded[at] = Diagnosis { requests: problems[at].requests, ..found };
         }
     });
     reworded

@@ -7,6 +7,7 @@ pub mod inference;
 mod lookup;
 pub mod past;
 pub mod running;
+mod serving;
 pub mod subject;
 
 use api_client::events::EventCause;

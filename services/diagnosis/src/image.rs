@@ -3,7 +3,7 @@
 use objects::reason;
 use proto::{
     Kind,
-    k8s::core::v1::{Container, Pod, Secret, ServiceAccount},
+    k8s::core::v1::{Container, Node, Pod, Secret, ServiceAccount},
 };
 use shell_command::{Command, command};
 
@@ -39,6 +39,14 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         return cause(format!("{node} does not have the image {image:?}, and imagePullPolicy is Never"))
             .run("Copy the image to the nodes", "stay image import ARCHIVE")
             .advise(format!("Or allow the image to be pulled: set {field} to IfNotPresent"));
+    }
+    if container.image_pull_policy == "Always" && is_on_node(snapshot, node, image) {
+        let field = remedies::field(pod, &format!("containers[{name}].imagePullPolicy"));
+        return cause(format!(
+            "{node} has the image {image:?}, but imagePullPolicy is Always (the default for the tag latest), and the pull failed: {}",
+            quoted(message)
+        ))
+        .advise(format!("To use the image on the node, set {field} to IfNotPresent"));
     }
     let error =
         if reason == reason::INVALID_IMAGE_NAME { Some(PullError::InvalidName) } else { PullError::of(message) };
@@ -83,6 +91,14 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, container: &Container, reason: &s
         None => cause(format!("its image {image:?} cannot be pulled: {}", quoted(message)))
             .with([other_image("Use another image")]),
     }
+}
+
+fn is_on_node(snapshot: &Snapshot, node: &str, image: &str) -> bool {
+    fn short(name: &str) -> &str {
+        name.trim_start_matches("docker.io/").trim_start_matches("library/").trim_end_matches(":latest")
+    }
+    let status = snapshot.get::<Node>("", node).present().and_then(|node| node.status.as_ref());
+    status.is_some_and(|it| it.images.iter().flat_map(|one| &one.names).any(|name| short(name) == short(image)))
 }
 
 /// The kubelet skips empty names.

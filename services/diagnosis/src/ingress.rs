@@ -40,7 +40,8 @@ pub fn explain_part(
         return Some(cause);
     }
     if let Some(report) = published::report(ingress.meta(), focus) {
-        let rejected = published::of_gateway(&object, &report, steps);
+        let rejected = published::of_gateway(&object, &report, steps)
+            .or_else(|| published::of_requests(snapshot, &object, ingress.meta(), focus, steps));
         return rejected.or_else(|| published::of_hosts(snapshot, &object, &report, steps));
     }
     for name in spec.tls.iter().map(|tls| &tls.secret_name).filter(|name| !name.is_empty()) {
@@ -157,10 +158,12 @@ pub fn of_backend(
                 .run("Correct the port", command!("stay edit {}", argument(object))),
         );
     }
-    if steps.has(&reference) {
+    if ports.len() == 1 && steps.has(&reference) {
         return None;
     }
-    let cause = service::explain(snapshot, found, steps)?;
+    let mut used = found.clone();
+    used.spec.get_or_insert_default().ports.retain(|port| is_wanted(&port.name, port.port));
+    let cause = service::in_use(snapshot, &used, steps)?;
     if !has_no_endpoints(snapshot, &reference) {
         return Some(cause).filter(|cause| !cause.is_normal);
     }

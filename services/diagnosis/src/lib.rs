@@ -53,7 +53,9 @@ pub mod recoverable;
 mod refusal;
 mod remedies;
 mod report;
+mod requests;
 pub mod route;
+mod route_fields;
 mod scheduling;
 mod service;
 mod snapshot;
@@ -63,6 +65,7 @@ mod survey;
 mod suspects;
 pub mod traffic;
 pub mod undo;
+mod verdict;
 mod workload;
 
 #[cfg(test)]
@@ -71,8 +74,9 @@ mod tests;
 pub use explain::explain;
 pub use history::ShownChange;
 pub use query::{Destination, Query, QueryResult};
-pub use read::{Source, diagnose, diagnose_address, diagnose_from, diagnose_namespace};
+pub use read::{Source, diagnose, diagnose_address, diagnose_from, diagnose_namespace, diagnose_release};
 pub use report::{Diagnosis, FailedPod, ObjectRef, Remedy, Step};
 pub use snapshot::{Snapshot, last_seen};
 pub use survey::{Survey, survey};
 pub use suspects::add_changes;
+pub use verdict::Verdict;

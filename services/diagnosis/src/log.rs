@@ -1,6 +1,9 @@
 //! Finds the errors in a container's log. It knows errno texts and common words for failures, and no single application.
 
 pub mod address;
+pub mod record;
+pub mod request;
+mod trace;
 
 use serde_json::Value;
 
@@ -80,11 +83,25 @@ const ERROR_PHRASES: [&str; 13] = [
     "segmentation fault",
 ];
 const MINOR_LEVELS: &str = "debug info notice warn warning hint";
+const MESSAGE_FIELDS: [&str; 10] = [
+    "/msg",
+    "/message",
+    "/event",
+    "/err",
+    "/error",
+    "/err/message",
+    "/error/message",
+    "/exception",
+    "/exc_info",
+    "/stack",
+];
 const DATE_WORDS: &str = "jan feb mar apr may jun jul aug sep oct nov dec utc gmt";
 /// Characters of a line that are examined.
 const LINE_CHARS_MAX: usize = 600;
 /// Characters of a log that are repeated in a cause.
 const QUOTE_CHARS_MAX: usize = 360;
+/// Earlier records do not explain why a process ended.
+const FINAL_RECORDS: usize = 50;
 /// Errors this close to the last one belong to the same failure.
 const PASSAGE_LINES: usize = 8;
 /// Lines of each kind, errors and their continuations, in a quotation.
@@ -148,11 +165,8 @@ pub fn is_error(line: &str) -> bool {
 
 /// A line without its time and process ID. Of a JSON record, the level, message and error.
 pub fn message(line: &str) -> String {
-    if let Ok(Value::Object(record)) = serde_json::from_str(line) {
-        let parts = ["level", "severity", "msg", "message", "err", "error"].map(|key| record.get(key)?.as_str());
-        if parts[2..].iter().any(Option::is_some) {
-            return shortened(&parts.into_iter().flatten().collect::<Vec<_>>().join(": "), LINE_CHARS_MAX);
-        }
+    if let Some(text) = structured(line) {
+        return shortened(&text, LINE_CHARS_MAX);
     }
     let is_stamp = |word: &&str| {
         let is_address = word.matches('.').count() == 3;
@@ -163,6 +177,29 @@ pub fn message(line: &str) -> String {
     let is_stamped = has_stamp(line);
     let rest: Vec<&str> = line.split_whitespace().skip_while(|word| is_stamped && is_stamp(word)).collect();
     shortened(&if rest.is_empty() { line.trim().to_owned() } else { rest.join(" ") }, LINE_CHARS_MAX)
+}
+
+fn structured(line: &str) -> Option<String> {
+    let record: Value = serde_json::from_str(Some(line).filter(|line| line.starts_with('{'))?).ok()?;
+    let text = |field: &&str| {
+        let entries =
+            trace::fold(&Vec::from_iter(record.pointer(field)?.as_str()?.lines().filter(|it| !it.is_empty())));
+        entries.into_iter().min_by_key(|entry| !entry.is_trace).map(|entry| entry.text)
+    };
+    let parts = Vec::from_iter(MESSAGE_FIELDS.iter().filter_map(text));
+    // Node's loggers number their levels.
+    let numbered = record["level"].as_u64().map(|level| if level < 50 { "info" } else { "error" }.to_owned());
+    let level = ["/level", "/severity", "/levelname"].iter().find_map(text).or(numbered);
+    (!parts.is_empty()).then(|| Vec::from_iter(level.into_iter().chain(parts)).join(": "))
+}
+
+fn without_colors(log: &str) -> String {
+    let mut parts = log.split("\x1b[");
+    let first = parts.next();
+    let rest = parts.map(|part| {
+        part.trim_start_matches(|char: char| char.is_ascii_digit() || char == ';').strip_prefix('m').unwrap_or(part)
+    });
+    first.into_iter().chain(rest).collect()
 }
 
 fn has_stamp(line: &str) -> bool {
@@ -177,11 +214,15 @@ pub fn pattern(message: &str) -> String {
 
 /// The messages that say why a process ended: its last errors and their continuation, or else its last line.
 pub fn final_passage(log: &str) -> Vec<String> {
-    let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
+    let log = without_colors(log);
+    let entries = trace::fold(&Vec::from_iter(log.lines().filter(|line| !line.trim().is_empty())));
+    let entries = &entries[entries.len().saturating_sub(FINAL_RECORDS)..];
+    let lines: Vec<&str> = entries.iter().map(|entry| entry.text.as_str()).collect();
     let messages: Vec<String> = lines.iter().map(|line| message(line)).collect();
-    // Stack traces and usage texts are indented.
-    let is_indented = |at: usize| lines[at].starts_with([' ', '\t']) && !has_stamp(lines[at].trim_start());
-    let errors: Vec<usize> = (0..lines.len()).filter(|at| !is_indented(*at) && is_error(&messages[*at])).collect();
+    // Usage texts are indented.
+    let is_indented = |at: usize| trace::is_indented(lines[at]);
+    let is_failure = |at: &usize| entries[*at].is_trace || (!is_indented(*at) && is_error(&messages[*at]));
+    let errors: Vec<usize> = (0..lines.len()).filter(is_failure).collect();
     let Some(&last) = errors.last() else { return messages.last().cloned().into_iter().collect() };
     let mut chosen: Vec<usize> = Vec::new();
     for &at in errors.iter().rev().take_while(|at| last - **at <= PASSAGE_LINES) {
@@ -191,13 +232,14 @@ pub fn final_passage(log: &str) -> Vec<String> {
     }
     // The first errors name the cause, and later ones its effects.
     chosen.drain(1..chosen.len().saturating_sub(QUOTED_LINES - 1).max(1));
+    chosen.extend(errors.iter().rfind(|at| entries[**at].is_trace && last - **at <= PASSAGE_LINES));
     for at in chosen.clone() {
         let is_heading = messages[at].ends_with([':', '*']);
         let continues = |next: &usize| {
-            let is_frame = ["at ", "File ", "from "].iter().any(|start| messages[*next].starts_with(start));
             let is_detail = messages[*next].to_lowercase().starts_with("detail");
             let ends_log = at == last && lines.len() - last <= QUOTED_LINES;
-            is_detail || (!is_frame && !has_stamp(lines[*next]) && (is_heading || ends_log || is_indented(*next)))
+            is_detail
+                || (!entries[at].is_trace && !has_stamp(lines[*next]) && (is_heading || ends_log || is_indented(*next)))
         };
         chosen.extend((at + 1..lines.len()).take(QUOTED_LINES).take_while(continues));
     }

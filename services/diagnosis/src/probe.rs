@@ -83,7 +83,11 @@ pub fn explain(subject: Subject<'_>, status: &ContainerStatus, steps: &mut Steps
     let cause = Cause::new(format!("Container {subject} is running, but its {kind} probe is failing: {why}."))
         .run("Read its log", subject.logs_command())
         .advise(format!("If the application is healthy, correct {field}"));
-    let lines = Vec::from_iter(snapshot.recent_log(pod, name).into_iter().map(|(_, line)| line));
+    let records = snapshot
+        .recent_log(pod, name)
+        .into_iter()
+        .filter(|record| record.request.as_ref().is_none_or(|it| it.has_failed()));
+    let lines = Vec::from_iter(records.map(|record| record.message));
     with_reason(subject, cause, Some((probe, failure)), &lines, steps)
 }
 
@@ -153,7 +157,7 @@ pub fn not_alive(subject: Subject<'_>, kind: ProbeType, log: Option<&str>, steps
             "The probe's initialDelaySeconds and failureThreshold allow {seconds} s for startup."
         ));
     }
-    let lines = Vec::from_iter(log.unwrap_or_default().lines().map(log::message));
+    let lines = log::final_passage(log.unwrap_or_default());
     with_reason(subject, cause, probe.as_ref().zip(failure), &lines, steps)
 }
 

@@ -9,8 +9,10 @@ use shell_command::command;
 use crate::{
     remedies::argument,
     report::ObjectRef,
+    requests, route_fields,
     snapshot::Snapshot,
     steps::{Cause, Steps, listed, quoted},
+    verdict::Verdict,
 };
 
 pub const ENABLE_GATEWAY: &str = "forestay settings set gateway=true node-load-balancer=true";
@@ -20,6 +22,8 @@ const LOOKUPS_MAX: usize = 16;
 /// The part of a route or Ingress that one URL uses.
 pub struct Focus<'a> {
     pub host: &'a str,
+    /// The path of the matching rule.
+    pub path: &'a str,
     pub services: &'a [&'a str],
 }
 
@@ -44,6 +48,34 @@ pub fn url(report: &Report, host: &HostReport) -> String {
         Some(port) => format!("{scheme}://{}:{port}", host.name),
         None => format!("{scheme}://{}", host.name),
     }
+}
+
+/// A request that fails now, although no backend shows a problem.
+pub fn of_requests(
+    snapshot: &Snapshot,
+    object: &ObjectRef,
+    meta: &ObjectMeta,
+    focus: Option<&Focus<'_>>,
+    steps: &mut Steps,
+) -> Option<Cause> {
+    let mut traffic = snapshot.traffic(object, route_fields::created(meta))?;
+    let mut checks = snapshot.route_checks(object, requests::is_suspect(&traffic, snapshot.now));
+    checks.retain(|check| {
+        focus
+            .is_none_or(|it| it.host == check.host && it.path.trim_end_matches('/') == check.path.trim_end_matches('/'))
+    });
+    // Past failures are judged with the pods that had them, but a success counts only if it is newer.
+    let last_error_ms = std::mem::take(&mut traffic.errors).first().map(|error| error.time_ms);
+    traffic.last_success_ms = traffic.last_success_ms.filter(|time| Some(*time) > last_error_ms);
+    let found = requests::of_gateway(&traffic, &checks, snapshot.now);
+    if found.verdict == Verdict::Warning && steps.request_verdict() != Verdict::Warning {
+        steps.warn(&found.summary);
+    }
+    steps.requests(found.verdict);
+    (found.verdict == Verdict::Failing).then(|| {
+        steps.problem(object.clone(), "failed a test request");
+        Cause::new(found.summary).run("See its traffic", command!("stay top routes -n {}", object.namespace))
+    })
 }
 
 /// Why the gateway does not serve the object.

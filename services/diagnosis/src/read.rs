@@ -25,15 +25,15 @@ use crate::{
     report::{Diagnosis, ObjectRef},
     route::{Address, explain_address},
     snapshot::Snapshot,
-    survey::{Survey, survey},
+    survey::{Survey, of_release, survey, with_contents},
 };
 
 /// Requests at the same time.
 const REQUESTS_MAX: usize = 16;
 /// Each round reads what the last one found to be missing.
 const ROUNDS_MAX: usize = 40;
-/// Lines of a log that may tell why a container has ended.
-const LOG_LINES: i64 = 50;
+/// Lines of a log that are read. One stack trace can have a hundred.
+const LOG_LINES: i64 = 300;
 /// What is kept of their end: a line may have any length.
 const LOG_BYTES_MAX: usize = 64 << 10;
 /// Metadata of a failed port forward: the error of the connection from the kubelet to the pod.
@@ -97,7 +97,7 @@ pub async fn diagnose_address(source: Source, namespace: &str, address: &Address
     let resources = read(&source, &Query::Resources).await?;
     snapshot.answer(Query::Resources, Ok(resources))?;
     let found = complete(&source, &mut snapshot, |snapshot| explain_address(snapshot, namespace, address)).await?;
-    Ok(Diagnosis { unreadable: snapshot.unreadable(), ..found })
+    Ok(found.with_unreadable(snapshot.unreadable()))
 }
 
 async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Target) -> Result<Diagnosis, Error> {
@@ -108,8 +108,9 @@ async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Ta
         found => found?,
     };
     snapshot.answer(Query::Objects(subject.clone()), Ok(QueryResult::Objects(vec![object])))?;
-    let found = complete(&source, &mut snapshot, |snapshot| explain(snapshot, subject)).await?;
-    Ok(Diagnosis { unreadable: snapshot.unreadable(), ..found })
+    let found =
+        complete(&source, &mut snapshot, |snapshot| with_contents(snapshot, explain(snapshot, subject))).await?;
+    Ok(found.with_unreadable(snapshot.unreadable()))
 }
 
 /// Says what does not work in a namespace; in all of them, for the namespace "".
@@ -122,6 +123,17 @@ pub async fn diagnose_namespace(source: impl Into<Source>, namespace: &str) -> R
     pods(&source, &mut snapshot, namespace).await?;
     let found = complete(&source, &mut snapshot, |snapshot| survey(snapshot, namespace)).await?;
     Ok(Survey { unreadable: snapshot.unreadable(), ..found })
+}
+
+/// As [`diagnose_namespace`], for the objects of one Helm release. Returns `None` if there are none to check.
+///
+/// # Errors
+/// As [`diagnose_namespace`].
+pub async fn diagnose_release(source: Source, namespace: &str, release: &str) -> Result<Option<Survey>, Error> {
+    let mut snapshot = Snapshot::unread(now()).trying_ports();
+    pods(&source, &mut snapshot, namespace).await?;
+    let found = complete(&source, &mut snapshot, |snapshot| of_release(snapshot, namespace, release)).await?;
+    Ok(found.map(|found| Survey { unreadable: snapshot.unreadable(), ..found }))
 }
 
 /// Reads the pods of a namespace, without which a survey would be meaningless.
@@ -150,8 +162,15 @@ pub async fn complete<T>(
             let answer = if is_late { None } else { Some(Box::pin(read(source, &query)).await) };
             (query, answer)
         });
-        let answers: Vec<_> = answers.buffer_unordered(REQUESTS_MAX).collect().await;
+        let mut answers: Vec<_> = answers.buffer_unordered(REQUESTS_MAX).collect().await;
+        answers.sort_by_key(|(query, _)| matches!(query, Query::RouteCheck(_)));
         for (query, answer) in answers {
+            // The application may have logged why the check failed.
+            if let Query::RouteCheck(route) = &query
+                && Instant::now() + NODE_TIMEOUT < deadline
+            {
+                snapshot.forget_recent_logs(&route.namespace);
+            }
             if answer.is_none() {
                 snapshot.note_unusable("the logs of some running pods (their nodes responded too slowly)");
             }

@@ -5,8 +5,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use shell_command::{Command, command};
 
-use crate::history::{ShownChange, local_time};
 pub use crate::object_ref::ObjectRef;
+use crate::{
+    history::{ShownChange, local_time},
+    verdict::Verdict,
+};
 
 /// Why an object does not work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +17,10 @@ pub use crate::object_ref::ObjectRef;
 pub struct Diagnosis {
     /// The object that was asked about.
     pub object: ObjectRef,
+    pub verdict: Verdict,
+    /// What is known about its requests. `None` if no server was examined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests: Option<Verdict>,
     /// One or two sentences. Empty: nothing is wrong.
     pub cause: String,
     /// From the object to the cause.
@@ -88,7 +95,13 @@ impl Remedy {
 impl Diagnosis {
     /// Whether something is wrong. A pod that has just been created has a cause, and no problem.
     pub fn is_problem(&self) -> bool {
-        self.steps.iter().any(|step| step.is_problem)
+        self.verdict == Verdict::Failing
+    }
+
+    /// An incomplete check does not show that the object works.
+    pub(crate) fn with_unreadable(self, unreadable: Vec<String>) -> Self {
+        let verdict = if unreadable.is_empty() { self.verdict } else { self.verdict.max(Verdict::Unknown) };
+        Self { verdict, unreadable, ..self }
     }
 }
 
@@ -106,6 +119,11 @@ impl fmt::Display for Diagnosis {
         let mut warnings = self.warnings.iter();
         match Some(&self.cause).filter(|cause| !cause.is_empty()).or_else(|| warnings.next()) {
             Some(first) => writeln!(out, "{first}")?,
+            None if self.unreadable.is_empty() && self.requests == Some(Verdict::Unknown) => writeln!(
+                out,
+                "No problem was found with {} in its status, ports or logs, but no successful request was observed.",
+                self.object
+            )?,
             None if self.unreadable.is_empty() => writeln!(out, "Nothing is wrong with {}.", self.object)?,
             None => writeln!(out, "No problem was found with {}, but the check is incomplete.", self.object)?,
         }

@@ -19,7 +19,8 @@ use crate::{
     ingress, other,
     published::{self, Focus},
     remedies::argument,
-    report::{Diagnosis, ObjectRef},
+    report::Diagnosis,
+    route_fields::{field, items, list, reference, target, text},
     snapshot::Snapshot,
     steps::{Cause, Steps, quoted},
 };
@@ -53,6 +54,7 @@ fn explain(snapshot: &Snapshot, route: &DynamicObject, focus: Option<&Focus<'_>>
     };
     rejected
         .or_else(|| of_backends(snapshot, route, focus, steps))
+        .or_else(|| published::of_requests(snapshot, &object, &route.metadata, focus, steps))
         .or_else(|| published::of_hosts(snapshot, &object, &report?, steps))
 }
 
@@ -120,33 +122,4 @@ fn of_backends(
         let namespace = backend["namespace"].as_str().unwrap_or(&object.namespace);
         ingress::of_backend(snapshot, &object, namespace, &service, steps)
     })
-}
-
-fn list<'a>(snapshot: &'a Snapshot, resource: &str, namespace: &str) -> Vec<&'a DynamicObject> {
-    if !snapshot.resources().iter().any(|served| served.group == GROUP && served.resource == resource) {
-        return Vec::new();
-    }
-    let all = snapshot.metadata(&target(resource, namespace, ""));
-    all.iter().filter_map(|(object, _)| snapshot.other(&target(resource, &object.namespace, &object.name))).collect()
-}
-
-fn target(resource: &str, namespace: &str, name: &str) -> Target {
-    let [group, version, resource, namespace, name] = [GROUP, "v1", resource, namespace, name].map(str::to_owned);
-    Target { group, version, resource, namespace, name, ..Target::default() }
-}
-
-fn reference(route: &DynamicObject) -> ObjectRef {
-    ObjectRef::new(&route.api_version, &route.kind, &route.metadata.namespace, &route.metadata.name)
-}
-
-fn field<'a>(route: &'a DynamicObject, name: &str) -> &'a Value {
-    route.fields.get(name).unwrap_or(&Value::Null)
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

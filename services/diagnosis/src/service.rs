@@ -27,14 +27,48 @@ use crate::{
     remedies::template_owner,
     report::ObjectRef,
     snapshot::Snapshot,
-    steps::{ABSENT, Cause, Steps, listed, quoted, similar},
+    sockets::Listeners,
+    steps::{ABSENT, Cause, SCALED_TO_ZERO, Steps, listed, quoted, similar},
 };
 
 pub const HEADLESS: &str = "None";
 
 type Labels = BTreeMap<String, String>;
 
+/// Without a known client, a spare port and a workload that is scaled to 0 are not failures.
 pub fn explain(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Option<Cause> {
+    let used = without_spare_ports(snapshot, service, steps);
+    let cause = in_use(snapshot, &used, steps)?;
+    let is_parked = steps.ends_with(SCALED_TO_ZERO) && selected(snapshot, service).is_some_and(|pods| pods.is_empty());
+    Some(Cause { is_normal: cause.is_normal || is_parked, ..cause })
+}
+
+/// A port without a listener is spare if the Service's other ports reach everything that the pod listens on.
+fn without_spare_ports(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Service {
+    let mut used = service.clone();
+    let ports = &mut used.spec.get_or_insert_default().ports;
+    if ports.len() > 1
+        && let Some(pod) = selected(snapshot, service).unwrap_or_default().into_iter().find(|pod| is_ready(pod))
+        && let Some(listeners) = Listeners::of(snapshot, pod, "TCP").filter(|found| !found.is_empty())
+        && listeners
+            .ports()
+            .into_iter()
+            .all(|open| ports.iter().any(|it| port::target(it, pod).map(i32::unsigned_abs) == Some(open)))
+    {
+        ports.retain(|one| {
+            let is_used = port::protocol(one) != "TCP" || port::target(one, pod).is_some_and(|it| listeners.has(it));
+            if !is_used {
+                let (object, summary) = (ObjectRef::of(service), listeners.summary());
+                steps.warn(format!("Nothing is listening behind port {} of {object}: the pod {summary}.", one.port));
+            }
+            is_used
+        });
+    }
+    used
+}
+
+/// Explains a Service that receives requests on all of its ports.
+pub fn in_use(snapshot: &Snapshot, service: &Service, steps: &mut Steps) -> Option<Cause> {
     inside(snapshot, service, steps).or_else(|| {
         let mut ready = selected(snapshot, service)?;
         ready.retain(|pod| is_live(pod) && is_ready(pod));
@@ -59,7 +93,10 @@ pub fn of_workload(snapshot: &Snapshot, workload: &ObjectRef, steps: &mut Steps)
             deleted::sentence(snapshot, deletion)
         ));
     }
-    services.into_iter().find_map(|service| steps.attempt(|steps| inside(snapshot, service, steps)))
+    services.into_iter().find_map(|service| {
+        let used = without_spare_ports(snapshot, service, steps);
+        steps.attempt(|steps| inside(snapshot, &used, steps))
+    })
 }
 
 /// A name refers to a Service that does not exist.

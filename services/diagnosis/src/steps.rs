@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 
 use shell_command::Command;
 
-use crate::report::{Diagnosis, ObjectRef, Remedy, Step};
+use crate::{
+    report::{Diagnosis, ObjectRef, Remedy, Step},
+    verdict::Verdict,
+};
 
 /// Findings from the object that was asked about to the cause.
 #[derive(Clone, Debug, Default)]
 pub struct Steps {
     findings: Vec<Finding>,
     warnings: Vec<String>,
+    requests: Option<Verdict>,
 }
 
 #[derive(Clone, Debug)]
@@ -31,6 +35,7 @@ pub struct Cause {
 
 /// The finding for a missing object. The history is searched for its deletion.
 pub const ABSENT: &str = "does not exist";
+pub const SCALED_TO_ZERO: &str = "is scaled to 0";
 /// Characters of a cluster's message that are shown.
 const MESSAGE_CHARS_MAX: usize = 400;
 /// Names that the text has of one kind, or of one finding.
@@ -80,6 +85,19 @@ impl Steps {
         self.findings.iter().rfind(|found| found.step.finding == ABSENT).map(|found| &found.step.object)
     }
 
+    pub fn ends_with(&self, finding: &str) -> bool {
+        self.findings.last().is_some_and(|last| last.step.finding == finding)
+    }
+
+    /// Records what one source knows about requests.
+    pub fn requests(&mut self, verdict: Verdict) {
+        self.requests = self.requests.into_iter().chain([verdict]).max_by_key(|it| it.weight());
+    }
+
+    pub fn request_verdict(&self) -> Verdict {
+        self.requests.unwrap_or_default()
+    }
+
     /// Records something that may be harmless.
     pub fn warn(&mut self, sentence: impl AsRef<str>) {
         let sentence = printable(sentence.as_ref());
@@ -105,9 +123,18 @@ impl Steps {
             is_problem: found.follows_cause && is_problem,
             ..found.step
         };
+        let verdict = match self.requests {
+            _ if is_problem && self.findings.iter().any(|found| found.follows_cause) => Verdict::Failing,
+            _ if !self.warnings.is_empty() => Verdict::Warning,
+            Some(Verdict::Working) => Verdict::Working,
+            None if cause.is_none() && !self.findings.is_empty() => Verdict::Working,
+            _ => Verdict::Unknown,
+        };
         let cause = cause.unwrap_or_default();
         Diagnosis {
             object,
+            verdict,
+            requests: self.requests,
             cause: printable(&cause.text),
             steps: self.findings.into_iter().map(step).collect(),
             remedies: cause.remedies,

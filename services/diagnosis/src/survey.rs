@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use objects::meta::controller_of;
+use objects::{annotation::HELM_RELEASE_NAME, meta::controller_of};
 use proto::{
     Kind,
     k8s::{
@@ -16,13 +16,15 @@ use proto::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    autoscaler, claim,
+    autoscaler, claim, deleted,
     explain::{Explain, diagnosis},
     history::local_time,
     ingress, namespace as of_namespace, node, pod,
     report::{Diagnosis, ObjectRef, undo_advice, write_unreadable},
-    route, service,
+    route, route_fields, service,
     snapshot::{Snapshot, Stored},
+    steps::listed,
+    verdict::Verdict,
     workload::{self, cron_job, daemon_set, deployment, job, replicas, stateful_set},
 };
 
@@ -34,6 +36,12 @@ pub struct Survey {
     pub problems: Vec<Diagnosis>,
     /// Workloads that do not run, and have no problem: they are starting, or scaled to 0.
     pub waiting: Vec<Diagnosis>,
+    /// Objects with findings that are not known to affect users.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Diagnosis>,
+    /// Servers and routes for which no successful request was observed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unverified: Vec<ObjectRef>,
     /// What the user may not read.
     pub unreadable: Vec<String>,
 }
@@ -41,6 +49,33 @@ pub struct Survey {
 /// Explains everything in a namespace that does not work; in the whole cluster, for the namespace "". Pure.
 pub fn survey(snapshot: &Snapshot, namespace: &str) -> Survey {
     of_selection(snapshot, Selection::of(namespace))
+}
+
+/// Explains the objects of a Helm release. Returns `None` if it has no workload, Service, route or claim.
+pub fn of_release(snapshot: &Snapshot, namespace: &str, release: &str) -> Option<Survey> {
+    let is_member = |object: &ObjectRef| {
+        let target = deleted::target(object).unwrap_or_else(|| route_fields::target_of(object));
+        let all = snapshot.metadata(&target);
+        all.iter().any(|(_, meta)| meta.annotations.get(HELM_RELEASE_NAME).is_some_and(|name| name == release))
+    };
+    let mut survey: Option<Survey> = None;
+    each(snapshot, Selection::of(namespace), &is_member, &mut |found, may_wait| {
+        survey.get_or_insert_default().record(found, may_wait)
+    });
+    survey
+}
+
+/// An active namespace has the verdict of the worst object in it.
+pub fn with_contents(snapshot: &Snapshot, namespace: Diagnosis) -> Diagnosis {
+    if namespace.object.kind != Namespace::KIND || !namespace.cause.is_empty() {
+        return namespace;
+    }
+    let Survey { problems, warnings, unverified, .. } = survey(snapshot, &namespace.object.name);
+    match problems.into_iter().chain(warnings).next() {
+        Some(worst) => Diagnosis { object: namespace.object, steps: [namespace.steps, worst.steps].concat(), ..worst },
+        None if unverified.is_empty() => namespace,
+        None => Diagnosis { verdict: Verdict::Unknown, requests: Some(Verdict::Unknown), ..namespace },
+    }
 }
 
 /// The objects that a survey explains.
@@ -126,7 +161,10 @@ impl Survey {
     }
 
     fn record(&mut self, found: Diagnosis, may_wait: bool) {
-        let Self { problems, waiting, .. } = self;
+        let Self { problems, waiting, warnings, unverified, .. } = self;
+        if found.requests == Some(Verdict::Unknown) && !found.is_problem() {
+            unverified.push(found.object.clone());
+        }
         // A Service has the same cause as its workload.
         let is_known = problems
             .iter()
@@ -135,6 +173,8 @@ impl Survey {
             problems.push(found);
         } else if may_wait && !found.is_problem() && !found.cause.is_empty() {
             waiting.push(found);
+        } else if found.verdict == Verdict::Warning && warnings.iter().all(|known| known.warnings != found.warnings) {
+            warnings.push(found);
         }
     }
 }
@@ -155,6 +195,19 @@ impl fmt::Display for Survey {
         }
         if self.problems.is_empty() {
             writeln!(out, "No problems found.")?;
+        }
+        for found in &self.warnings {
+            writeln!(
+                out,
+                "\nWarning for {} -n {}: {}",
+                found.object,
+                found.object.namespace,
+                found.warnings.join(" ")
+            )?;
+        }
+        if self.problems.is_empty() && !self.unverified.is_empty() {
+            let names = Vec::from_iter(self.unverified.iter().map(ToString::to_string));
+            writeln!(out, "\nNo successful request was observed for {}.", listed(&names))?;
         }
         if !self.waiting.is_empty() {
             writeln!(out, "\nNot running (expected):")?;

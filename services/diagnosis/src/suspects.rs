@@ -16,7 +16,7 @@ use proto::{
     forestay::api::v1::{Change, change::Operation},
     k8s::{
         apps::v1::{Deployment, ReplicaSet},
-        core::v1::{ConfigMap, LimitRange, Namespace, Node, Pod, ResourceQuota, Secret},
+        core::v1::{ConfigMap, LimitRange, Namespace, Node, PersistentVolumeClaim, Pod, ResourceQuota, Secret},
         meta::v1::Time,
         networking::v1::NetworkPolicy,
     },
@@ -71,6 +71,14 @@ async fn add_to_all(client: &Client, diagnoses: &mut [Diagnosis]) {
 /// Pure.
 pub fn with_change(snapshot: &Snapshot, mut diagnosis: Diagnosis) -> Diagnosis {
     if !diagnosis.is_problem() {
+        return diagnosis;
+    }
+    // No other change explains a pending deletion, whose remedies have the safe steps.
+    let faulty =
+        diagnosis.steps.iter().filter(|step| step.is_problem && step.object.kind == PersistentVolumeClaim::KIND);
+    let mut claims = faulty
+        .filter_map(|step| snapshot.get::<PersistentVolumeClaim>(&step.object.namespace, &step.object.name).present());
+    if claims.any(|claim| objects::meta::is_deleting(claim.meta())) {
         return diagnosis;
     }
     let (involved, outage) = (Involved::of(snapshot, &diagnosis), outage(snapshot, &diagnosis.object));

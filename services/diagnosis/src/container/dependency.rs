@@ -101,7 +101,14 @@ fn configured(subject: Subject<'_>) -> Vec<Address> {
 /// Checks the destination that an error names; without one, the configured addresses.
 pub fn of_error(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Verdict {
     let fault = Fault::of(line);
-    let Some(mut address) = address::in_log(line).filter(|_| fault != Some(Fault::ServerError)) else {
+    let known_name = || {
+        let mut names = address::tokens(line).into_iter().filter_map(Address::parse);
+        names.find(|it| {
+            fault == Some(Fault::UnknownHost) && it.host.contains('.') && lookup::service(subject, it).is_some()
+        })
+    };
+    let Some(mut address) = address::in_log(line).or_else(known_name).filter(|_| fault != Some(Fault::ServerError))
+    else {
         return first_broken(subject, &configured(subject), fault, steps);
     };
     if address.port.is_none() {
@@ -174,6 +181,14 @@ pub fn server(subject: Subject<'_>, address: Option<Address>) -> Option<&Pod> {
     services.dedup();
     let [only] = services[..] else { return None };
     service::selected(subject.snapshot, only)?.into_iter().next().map(|pod| &**pod)
+}
+
+/// A ready pod of each configured Service.
+pub fn servers(subject: Subject<'_>) -> Vec<&Pod> {
+    let addresses = configured(subject);
+    let services = addresses.iter().filter_map(|address| lookup::service(subject, address));
+    let pods = services.filter_map(|it| service::selected(subject.snapshot, it)?.into_iter().find(|pod| is_ready(pod)));
+    pods.map(|pod| &**pod).collect()
 }
 
 /// Adds steps only for a destination that is broken.

@@ -54,9 +54,7 @@ fn of_line(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<Cause>
         }),
         Fault::ReadOnly => files::read_only(subject, line),
         Fault::NoSpace => files::no_space(subject, line),
-        Fault::NoMemory => {
-            subject.limit("memory").map(|limit| Cause::new(format!("The container's memory limit is {limit}.")))
-        }
+        Fault::NoMemory => lower.contains("heap").then(|| heap_limit(subject)),
         Fault::Denied if (lower.contains("bind") || lower.contains("listen")) && log::paths(line).is_empty() => {
             privileged_port(subject, line)
         }
@@ -65,6 +63,15 @@ fn of_line(subject: Subject<'_>, line: &str, steps: &mut Steps) -> Option<Cause>
         Fault::Forbidden => api_access(subject, line).or_else(|| files::missing(subject, line, steps)),
         Fault::Exhausted | Fault::Tls => None,
     }
+}
+
+fn heap_limit(subject: Subject<'_>) -> Cause {
+    let values = subject.container.env.iter().map(|variable| variable.value.as_str());
+    let settings = Vec::from_iter(subject.arguments().chain(values)).join(" ");
+    let flag = ["--max-old-space-size", "-Xmx"].into_iter().find(|flag| settings.contains(flag));
+    let set_by = flag.map_or_else(String::new, |flag| format!(", which is set by {flag}"));
+    Cause::new(format!("The application reached its own heap limit{set_by}."))
+        .advise("Raise the heap limit, and keep it below the container's memory limit")
 }
 
 /// The error is about the user that the container runs as.

@@ -131,7 +131,8 @@ fn of_pod(subject: Subject<'_>, service: &Service, hostname: &str, steps: &mut S
         }
         Some(pod)
             if !objects::pod::is_ready(pod)
-                && pod.meta().uid == subject.pod.meta().uid
+                && !objects::pod::is_ready(subject.pod)
+                && service::selects(service, subject.pod)
                 && !service.spec.as_ref()?.publish_not_ready_addresses =>
         {
             format!("the pod is not ready, and {object} does not set publishNotReadyAddresses")

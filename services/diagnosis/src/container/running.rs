@@ -11,18 +11,20 @@ use proto::{Kind, k8s::core::v1::Pod};
 use shell_command::command;
 
 use super::{
-    dependency::{self, Verdict},
+    dependency::{self, Verdict as Destination},
     inference::infer,
+    serving::{self, ContainerLog},
     subject::Subject,
 };
 use crate::{
     claim, configuration,
-    log::{self, Fault},
+    log::{self, Fault, record::Record},
     remedies,
     report::ObjectRef,
     snapshot::Snapshot,
     sockets::Listeners,
     steps::{Cause, Steps, counted},
+    verdict::Verdict,
 };
 
 /// Ready pods of one workload or Service that are examined.
@@ -35,7 +37,7 @@ const RETRY_SECONDS: i64 = 60;
 const ENDLESS_SECONDS: i64 = 3600;
 /// Older messages say nothing about the present.
 const RECENT_SECONDS: i64 = 300;
-/// An error is current until this many other lines follow it.
+/// An error is current until this many other records follow it. Access log entries do not count.
 const CURRENT_LINES: usize = 6;
 /// Lines in which repetitions are counted. A busy log with an occasional error is not a problem.
 const COUNTED_LINES: usize = 24;
@@ -58,15 +60,33 @@ pub fn of_pods(snapshot: &Snapshot, pods: &[&Arc<Pod>], steps: &mut Steps) -> Op
     ready.into_iter().take(EXAMINED_MAX - 1).chain(newest).find_map(|pod| explain(snapshot, pod, steps))
 }
 
+pub(super) fn logs<'a>(snapshot: &'a Snapshot, pod: &'a Pod) -> Vec<ContainerLog<'a>> {
+    let all = containers(pod).map(|container| Subject { snapshot, pod, container });
+    let running = all.filter(|subject| subject.running_seconds().is_some());
+    running.map(|subject| (subject, snapshot.recent_log(pod, &subject.container.name))).collect()
+}
+
 /// Why a ready pod does not work.
 pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Cause> {
-    let all = containers(pod).map(|container| Subject { snapshot, pod, container });
-    let running: Vec<Subject<'_>> = all.filter(|subject| subject.running_seconds().is_some()).collect();
-    let (object, first) = (ObjectRef::of(pod), *running.first()?);
-    steps.attempt(|steps| {
+    let logs = logs(snapshot, pod);
+    let (object, first, requests) = (ObjectRef::of(pod), logs.first()?.0, serving::assess(&logs));
+    let is_server = Listeners::of(snapshot, pod, "TCP").is_some_and(|found| !found.is_empty());
+    if is_server || requests.verdict != Verdict::Unknown {
+        steps.requests(requests.verdict);
+    }
+    let is_tolerated = requests.is_succeeding() || (is_server && only_warns(&logs));
+    let cause = steps.attempt(|steps| {
         steps.problem(object.clone(), "is ready");
-        (running.iter().find_map(|subject| symptom(*subject, steps)))
-            .or_else(|| pending(first, steps))
+        if requests.verdict == Verdict::Failing {
+            return serving::explain(&logs, &requests, steps);
+        }
+        (logs.iter().find_map(|(subject, _)| oom_kills(*subject, steps)))
+            .or_else(|| {
+                error_or_warning(is_tolerated, steps, |steps| {
+                    let logged = logs.iter().find_map(|(subject, records)| logged_error(*subject, records, steps));
+                    logged.or_else(|| pending(first, steps))
+                })
+            })
             .or_else(|| {
                 claims_of(pod)
                     .iter()
@@ -74,10 +94,39 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Caus
             })
             .or_else(|| configuration::of_running(snapshot, pod, steps))
             .or_else(|| {
-                let (address, cause) = running.iter().find_map(|subject| dependency::unavailable(*subject, steps))?;
-                Some(cause.followed_by(format!("{object} is ready, but is configured to use {address}.")))
+                error_or_warning(is_tolerated, steps, |steps| {
+                    let (address, cause) =
+                        logs.iter().find_map(|(subject, _)| dependency::unavailable(*subject, steps))?;
+                    Some(cause.followed_by(format!("{object} is ready, but is configured to use {address}.")))
+                })
             })
+    });
+    if cause.is_none() && requests.verdict == Verdict::Warning {
+        return error_or_warning(true, steps, |steps| serving::explain(&logs, &requests, steps));
+    }
+    cause
+}
+
+/// A fault that the application tolerates becomes a warning.
+fn error_or_warning(
+    is_tolerated: bool,
+    steps: &mut Steps,
+    explain: impl FnOnce(&mut Steps) -> Option<Cause>,
+) -> Option<Cause> {
+    steps.attempt(|steps| {
+        let cause = explain(steps)?;
+        if is_tolerated {
+            steps.warn(&cause.text);
+        }
+        Some(cause).filter(|_| !is_tolerated)
     })
+}
+
+/// Whether there are recent faults, and the application logs all of them below the level "error".
+fn only_warns(logs: &[ContainerLog<'_>]) -> bool {
+    let all = logs.iter().flat_map(|(_, records)| records);
+    let mut errors = all.filter(|record| record.age <= RECENT_SECONDS && record.is_error()).peekable();
+    errors.peek().is_some() && errors.all(|record| record.is_minor)
 }
 
 pub fn pending(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
@@ -90,7 +139,8 @@ pub fn unfinished(subject: Subject<'_>, steps: &mut Steps) -> Cause {
     let (seconds, name) = (subject.running_seconds().unwrap_or_default(), &subject.container.name);
     let time = span(seconds);
     steps.problem(ObjectRef::of(subject.pod), format!("init container {name:?} has been running for {time}"));
-    let lines = subject.snapshot.recent_log(subject.pod, name);
+    let lines =
+        Vec::from_iter(subject.snapshot.recent_log(subject.pod, name).into_iter().map(|it| (it.age, it.message)));
     let last = lines.last().map(|(_, line)| line.clone());
     let error = lines.iter().rev().take(CURRENT_LINES).map(|(_, line)| line).find(|line| log::is_error(line));
     let mut messages: Vec<String> = error.cloned().into_iter().chain(last.clone()).collect();
@@ -132,10 +182,6 @@ pub fn never_exits(subject: Subject<'_>) -> bool {
         || (is_alone && Listeners::of(subject.snapshot, subject.pod, "TCP").is_some_and(|found| !found.is_empty()))
 }
 
-fn symptom(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
-    oom_kills(subject, steps).or_else(|| logged_error(subject, steps))
-}
-
 pub fn oom_kills(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
     let (kills, seconds) =
         (subject.counters().map(|it| it.oom_kills).filter(|kills| *kills > 0)?, subject.running_seconds()?);
@@ -156,20 +202,17 @@ pub fn oom_kills(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
 }
 
 /// An error in the log that the cluster's state confirms, or that persists and is not the fault of a client.
-fn logged_error(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
-    let mut lines = subject.snapshot.recent_log(subject.pod, &subject.container.name);
-    lines.retain(|(age, _)| *age <= RECENT_SECONDS);
-    lines.reverse();
-    let text = |line: &String| {
-        format!("Container {subject} is running, but its log says: {}", log::quote(std::slice::from_ref(line)))
-    };
-    let report = |line: &String| Cause::new(text(line)).run("Read its log", subject.logs_command());
+fn logged_error(subject: Subject<'_>, records: &[Record], steps: &mut Steps) -> Option<Cause> {
+    let recent = records.iter().rev().filter(|record| record.age <= RECENT_SECONDS && record.request.is_none());
+    let mut lines = Vec::from_iter(recent.take(2 * COUNTED_LINES));
+    let report = |record: &Record| serving::quotation((subject, record));
     let mut checked: Vec<String> = Vec::new();
     // Errors at least this old ended when their destination recovered.
     let mut recovered_age = i64::MAX;
-    for (at, (age, line)) in
-        lines.iter().enumerate().filter(|(_, (_, line))| Fault::of(line).is_some_and(Fault::is_network))
+    for (at, &record) in
+        lines.iter().enumerate().filter(|(_, it)| Fault::of(&it.message).is_some_and(Fault::is_network))
     {
+        let Record { age, message: line, .. } = record;
         if checked.len() == DESTINATIONS_MAX
             || checked.contains(&log::pattern(line))
             || dependency::is_stray(subject, line)
@@ -180,45 +223,45 @@ fn logged_error(subject: Subject<'_>, steps: &mut Steps) -> Option<Cause> {
         let mut found = steps.clone();
         found.evidence(line);
         match dependency::of_error(subject, line, &mut found) {
-            Verdict::Broken(cause) => {
+            Destination::Broken(cause) => {
                 *steps = found;
-                return Some(report(line).because(Some(cause)));
+                return Some(report(record).because(Some(cause)));
             }
-            Verdict::WorksSince(time)
+            Destination::WorksSince(time)
                 if at > 1 || *age > RECOVERY_SECONDS || subject.snapshot.now - age < time + RECOVERY_SECONDS =>
             {
                 recovered_age = recovered_age.min(*age);
             }
-            Verdict::WorksSince(_) | Verdict::Unknown => {}
+            Destination::WorksSince(_) | Destination::Unknown => {}
         }
     }
-    lines.retain(|(age, _)| *age < recovered_age);
+    lines.retain(|record| record.age < recovered_age);
     lines.truncate(COUNTED_LINES);
-    let current = lines.iter().map(|(_, line)| line).enumerate().take(CURRENT_LINES);
-    let mut errors: Vec<(usize, &String)> =
-        current.filter(|(_, line)| log::is_error(line) && !log::is_minor(line)).collect();
-    // A status code says less than the error beside it, and the first of several errors says most.
-    errors.sort_by_key(|(at, line)| {
-        (Fault::of(line).map_or(1, |it| if it == Fault::ServerError { 2 } else { 0 }), usize::MAX - at)
-    });
-    let mut repeated = None;
-    for (at, line) in errors {
-        let count = lines.iter().filter(|(_, other)| log::pattern(other) == log::pattern(line)).count();
-        if is_failure(subject, line, count, at < 2) {
+    let current = lines.iter().copied().enumerate().take(CURRENT_LINES);
+    let mut errors = Vec::from_iter(current.filter(|(_, record)| record.is_error() && !record.is_minor));
+    // The first of several errors says most.
+    errors.sort_by_key(|(at, record)| (record.rank(), usize::MAX - at));
+    // A server that has responded since has survived an error that it logged once.
+    let has_responded = records.last().and_then(|it| it.request.as_ref()).is_some_and(|it| it.has_succeeded());
+    let mut suspicious = None;
+    for (at, record) in errors {
+        let line = &record.message;
+        let count = lines.iter().filter(|other| log::pattern(&other.message) == log::pattern(line)).count();
+        if (record.is_trace && count > 2) || is_failure(subject, line, count, at < 2 && !has_responded) {
             steps.evidence(line);
             let reason = infer(subject, std::slice::from_ref(line), steps)
                 .or_else(|| configuration::of_running(subject.snapshot, subject.pod, steps));
-            return Some(report(line).because(reason));
+            return Some(report(record).because(reason));
         }
-        repeated = repeated.or((count > 1).then_some(line));
+        suspicious = suspicious.or((count > 1 || record.is_trace).then_some(record));
     }
-    if let Some((_, line)) = lines.first().filter(|(_, line)| log::is_retry(line))
-        && let Some(cause) = dependency::mentioned(subject, line, steps)
+    if let Some(&record) = lines.first().filter(|record| log::is_retry(&record.message))
+        && let Some(cause) = dependency::mentioned(subject, &record.message, steps)
     {
-        return Some(report(line).because(Some(cause)));
+        return Some(report(record).because(Some(cause)));
     }
-    if let Some(line) = repeated.filter(|_| is_ready(subject.pod)) {
-        steps.warn(text(line));
+    if let Some(record) = suspicious.filter(|_| is_ready(subject.pod)) {
+        steps.warn(report(record).text);
     }
     None
 }
@@ -230,7 +273,9 @@ fn is_failure(subject: Subject<'_>, line: &str, count: usize, ends_log: bool) ->
     let is_of_machine =
         matches!(fault, Some(Fault::ReadOnly | Fault::NoSpace | Fault::NoMemory | Fault::Denied | Fault::AddressInUse));
     let is_start_page = line.contains("GET / HTTP");
-    let is_fatal = log::is_fatal(line);
+    // Databases call it fatal when they reject one client's login.
+    let is_login = has_clients && (fault == Some(Fault::Credentials) || line.ends_with("does not exist"));
+    let is_fatal = log::is_fatal(line) && !is_login;
     match fault {
         _ if is_of_machine || is_start_page || (is_fatal && !has_clients) => count > 1 || ends_log,
         Some(Fault::UnknownHost | Fault::Connection | Fault::Exhausted | Fault::ServerError) => {

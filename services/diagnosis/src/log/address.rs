@@ -82,6 +82,7 @@ pub fn in_log(line: &str) -> Option<Address> {
         let is_host = address.port.is_some()
             || address.ip().is_some()
             || (is_lookup && is_looked_up)
+            || (before == "host" && is_quoted && after.first() == Some(&"port"))
             || (before == "to" && after.first() == Some(&"port"));
         is_host.then(|| Address { port: address.port.or(named_port), ..address })
     })

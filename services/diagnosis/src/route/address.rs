@@ -17,6 +17,7 @@ use crate::{
     report::{Diagnosis, ObjectRef},
     snapshot::Snapshot,
     steps::{Cause, Steps, listed},
+    verdict::Verdict,
 };
 
 /// The parts of a URL that select a route.
@@ -115,7 +116,7 @@ pub fn explain_address(snapshot: &Snapshot, namespace: &str, address: &Address) 
         return steps.into_diagnosis(object, Some(cause));
     }
     steps.ok(object.clone(), format!("matches {host}{path} with the path {}", best.path));
-    let focus = Focus { host: best.host, services: &best.services };
+    let focus = Focus { host: best.host, path: best.path, services: &best.services };
     let cause = match best.owner {
         Owner::Route(route) => super::explain(snapshot, route, Some(&focus), &mut steps),
         Owner::Ingress(found) => ingress::explain_part(snapshot, found, Some(&focus), &mut steps),
@@ -127,7 +128,11 @@ pub fn explain_address(snapshot: &Snapshot, namespace: &str, address: &Address) 
         (false, false) => {
             format!("{object} serves this URL if the path matches {}; otherwise the response is 404.", best.path)
         }
-        (false, true) => format!("{object} serves this URL, so a 404 comes from the application."),
+        (false, true) => match steps.request_verdict() {
+            Verdict::Working => format!("{object} serves this URL, and its backend is responding to requests."),
+            Verdict::Unknown => format!("{object} serves this URL, but no successful request was observed."),
+            Verdict::Warning | Verdict::Failing => return steps.into_diagnosis(object, cause),
+        },
     });
     steps.into_diagnosis(object, cause.or(Some(served)))
 }

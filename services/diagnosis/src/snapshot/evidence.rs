@@ -3,7 +3,6 @@
 //! What the caller may not read, or the cluster does not provide, is empty.
 
 use api_client::{Target, target};
-use jiff::Timestamp;
 use proto::{
     Kind,
     forestay::{
@@ -15,7 +14,7 @@ use proto::{
 
 use super::{Snapshot, Stored};
 use crate::{
-    log,
+    log::record::{self, Record},
     query::{Query, QueryResult},
     report::ObjectRef,
 };
@@ -36,18 +35,19 @@ impl Snapshot {
         may
     }
 
-    /// The latest messages of a running container, oldest first, each with its age in seconds.
-    pub fn recent_log(&self, pod: &Pod, container: &str) -> Vec<(i64, String)> {
+    /// The latest records of a running container, oldest first.
+    pub fn recent_log(&self, pod: &Pod, container: &str) -> Vec<Record> {
         let (namespace, name) = (pod.meta().namespace.clone(), pod.meta().name.clone());
         let query = Query::RecentLog { namespace, pod: name, container: container.to_owned() };
         let Some(QueryResult::Log(text)) = self.result(query, self.may_examine(pod)) else { return Vec::new() };
-        let entry = |line: &str| {
-            let (time, text) = line.split_once(' ').filter(|(_, text)| !text.trim().is_empty())?;
-            let is_frame = text.starts_with("  ") || text.starts_with('\t');
-            let age = (self.now - time.parse::<Timestamp>().ok()?.as_second()).max(0);
-            (!is_frame).then(|| (age, log::message(text)))
-        };
-        text.lines().filter_map(entry).collect()
+        record::parse(text, self.now)
+    }
+
+    /// Makes explanations read these logs again.
+    pub(crate) fn forget_recent_logs(&mut self, of: &str) {
+        let is_kept = |query: &Query| !matches!(query, Query::RecentLog { namespace, .. } if namespace == of);
+        self.results.retain(|query, _| is_kept(query));
+        self.answers.retain(|query, _| is_kept(query));
     }
 
     pub fn observation(&self, pod: &Pod) -> Option<&Observation> {

@@ -76,3 +76,12 @@ crashing:
       conditions: [{type: Ready, status: "False", lastTransitionTime: "2026-01-05T11:50:00Z"}]
       containerStatuses:
       - {name: app, restartCount: 3, state: {waiting: {reason: CrashLoopBackOff}}, lastState: {terminated: {exitCode: 1}}}
+# That pod has a probe and a Service.
+served:
+  Pod/app:
+    spec: {containers: [{name: app, readinessProbe: {httpGet: {path: /health, port: 8000}}}]}
+    status: {podIP: 10.1.0.9}
+  Service/app: {spec: {clusterIP: 10.96.0.9, selector: {app: app}, ports: [{port: 8000}]}}
+  EndpointSlice/app:
+    metadata: {labels: {kubernetes.io/service-name: app}}
+    endpoints: [{addresses: [10.1.0.9]}]

@@ -5,6 +5,7 @@
 //! Deployment/web`, `about: Pod/web-1`. `with` names sets of `fixtures.yaml`, to which a case adds its own fields. To
 //! write the texts anew, run the tests with `UPDATE_EXPECT=1`, and read the difference.
 
+mod applications;
 mod availability;
 mod evidence;
 mod hostile;

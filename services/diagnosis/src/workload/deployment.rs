@@ -22,7 +22,7 @@ use crate::{
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
-    steps::{Cause, Steps},
+    steps::{Cause, SCALED_TO_ZERO, Steps},
 };
 
 pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) -> Option<Cause> {
@@ -37,7 +37,7 @@ pub fn explain(snapshot: &Snapshot, deployment: &Deployment, steps: &mut Steps) 
         );
     }
     if wanted == 0 && status.replicas == 0 {
-        steps.ok(object.clone(), "is scaled to 0");
+        steps.ok(object.clone(), SCALED_TO_ZERO);
         return Some(replicas::scaled_to_zero(&object));
     }
     let (available, updated) = (status.available_replicas, status.updated_replicas);

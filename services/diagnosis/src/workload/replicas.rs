@@ -23,7 +23,7 @@ use crate::{
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
-    steps::{Cause, Steps},
+    steps::{Cause, SCALED_TO_ZERO, Steps},
 };
 
 /// What both kinds have in common.
@@ -86,7 +86,7 @@ fn explain(snapshot: &Snapshot, replicas: &Replicas<'_>, steps: &mut Steps) -> O
     let live: Vec<&Arc<Pod>> = pods.iter().copied().filter(|pod| is_live(pod)).collect();
     let ready = live.iter().filter(|pod| is_ready(pod)).count();
     if *wanted == 0 && live.is_empty() {
-        steps.ok(object.clone(), "is scaled to 0");
+        steps.ok(object.clone(), SCALED_TO_ZERO);
         return Some(scaled_to_zero(object));
     }
     let missing = usize::try_from(*wanted).unwrap_or_default().saturating_sub(live.len());

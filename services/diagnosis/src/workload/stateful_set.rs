@@ -19,7 +19,7 @@ use crate::{
     remedies::argument,
     report::ObjectRef,
     snapshot::Snapshot,
-    steps::{Cause, Steps},
+    steps::{Cause, SCALED_TO_ZERO, Steps},
 };
 
 pub fn explain(snapshot: &Snapshot, set: &StatefulSet, steps: &mut Steps) -> Option<Cause> {
@@ -31,7 +31,7 @@ pub fn explain(snapshot: &Snapshot, set: &StatefulSet, steps: &mut Steps) -> Opt
         return Some(Cause::unreadable(&object, "pods"));
     };
     if wanted == 0 && pods.is_empty() {
-        steps.ok(object.clone(), "is scaled to 0");
+        steps.ok(object.clone(), SCALED_TO_ZERO);
         return Some(replicas::scaled_to_zero(&object));
     }
     let works = |pod: &Pod| is_ready(pod) && is_live(pod);

@@ -308,7 +308,8 @@ fn containers_outlive_a_killed_docker_with_live_restore_and_start_once_more_with
             until_it_answers(&cluster, &cluster.ready(name, 1).await[0]).await;
             assert_eq!(cluster.testbed.machine(NODE).run("pgrep", &["-c", "httpd"]), "1\n", "{name}");
             // Docker has ended the program, which is not to blame.
-            super::ways::until_stay_says(&cluster, &format!("why pod/{name} -n default"), &["Nothing is wrong"]).await;
+            let line = format!("why pod/{name} -n default -o jsonpath=cause=<{{.cause}}>");
+            super::ways::until_stay_says(&cluster, &line, &["cause=<>"]).await;
             cluster.client.delete::<Pod>("default", name, DeleteOptions::default()).await.unwrap();
             until_nothing_is_left(&cluster, name).await;
             assert_eq!(runs(&cluster, name), expected);

@@ -17,12 +17,12 @@ export function why({ value, error }) {
 }
 
 /** @param {Why.Diagnosis} found */
-export function diagnosis({ object, cause, steps, remedies, unreadable, changes = [], readyUntil, warnings = [], deletedPods = [] }) {
+export function diagnosis({ object, verdict, cause, steps, remedies, unreadable, changes = [], readyUntil, warnings = [], deletedPods = [] }) {
   const { namespace = "" } = object;
   const workload = [{ object }, ...changes, ...steps].find(({ object }) => WORKLOADS.some(({ kind }) => kind === object.kind))?.object;
   const oldLogs = workload && withQuery(link("logs"), { namespace: workload.namespace ?? "", owner: `${workload.kind}/${workload.name}`, deleted: "yes" });
   // What has just been created has a cause, too, and no problem.
-  const isProblem = steps.some((step) => step.isProblem);
+  const isProblem = verdict === "failing";
   return h(
     "div",
     { class: isProblem ? "why" : "why normal" },

@@ -12,7 +12,7 @@ use proto::{forestay::api::v1::View, k8s::core::v1::Namespace};
 use serde::{Deserialize, Serialize};
 use subprocess::{Budget, Job};
 
-use crate::findings::{Finding, of_diagnosis, of_problem, one_line};
+use crate::findings::{Finding, id_of, of_diagnosis, of_problem, one_line};
 
 const COMMAND: &str = "internal-notification-check";
 const SUCCEEDED: u16 = 0;
@@ -49,6 +49,8 @@ pub struct Report {
     pub unreachable: Vec<String>,
     /// A failed read or an unreachable node may hide the problems of some objects.
     pub is_partial: bool,
+    /// The IDs of the objects for which no successful request was observed.
+    pub unverified: Vec<String>,
     /// The result of [`Part::ListNamespaces`].
     pub namespaces: Vec<String>,
 }
@@ -95,7 +97,12 @@ async fn serve(request: &[u8]) -> Result<Vec<u8>> {
             let survey = Box::pin(alerts::problems(&source.client(), &scope, includes_logs)).await?;
             // Failed reads have their reason in parentheses, unlike the survey's fixed limits.
             let is_partial = survey.unreadable.iter().any(|what| what.contains('('));
-            Report { is_partial, ..bounded(survey.problems.iter().map(|found| of_diagnosis(found, !includes_logs))) }
+            let unverified = survey.unverified.iter().map(id_of).collect();
+            Report {
+                is_partial,
+                unverified,
+                ..bounded(survey.problems.iter().map(|found| of_diagnosis(found, !includes_logs)))
+            }
         }
         Part::ListNamespaces => {
             let (all, _) =

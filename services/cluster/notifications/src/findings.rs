@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use diagnosis::{Diagnosis, Remedy};
+use diagnosis::{Diagnosis, ObjectRef, Remedy, Verdict};
 use health::{Problem, Severity};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -22,6 +22,8 @@ pub struct Finding {
     pub remedy: String,
     /// Whether the text is known to quote nothing that a container has printed. False in the records of 0.4.
     pub is_redacted: bool,
+    /// Requests were seen to fail, so only a successful one resolves the problem.
+    pub needs_success: bool,
 }
 
 /// The result of one check.
@@ -38,6 +40,8 @@ pub struct Observation {
     pub is_cluster_partial: bool,
     /// The namespaces that were not checked completely.
     pub unchecked: BTreeSet<String>,
+    /// The IDs of the objects for which no successful request was observed.
+    pub unverified: BTreeSet<String>,
 }
 
 impl Finding {
@@ -63,7 +67,8 @@ impl Observation {
         let mut words = finding.cause.split([' ', ':', ',', ';']);
         let is_hidden = finding.object.is_empty() && words.any(|word| self.unreachable.iter().any(|name| name == word));
         let namespace = finding.object.strip_prefix("namespace/").unwrap_or(&finding.namespace);
-        self.diagnosis_error.is_none() && !is_hidden && !self.unchecked.contains(namespace)
+        let is_unverified = finding.needs_success && self.unverified.contains(&finding.id);
+        self.diagnosis_error.is_none() && !is_unverified && !is_hidden && !self.unchecked.contains(namespace)
     }
 
     /// Whether a problem may have been overlooked.
@@ -94,6 +99,7 @@ pub fn of_failure(namespace: &str, what: &str, error: &anyhow::Error, command: C
         cause: one_line(&format!("The master cannot check {what}: {error:#}.")),
         remedy: Remedy::new("Run the check on your own machine", command).to_string(),
         is_redacted: true,
+        needs_success: false,
     }
 }
 
@@ -111,10 +117,11 @@ pub fn of_problem(problem: &Problem) -> Finding {
 pub fn of_diagnosis(found: &Diagnosis, is_redacted: bool) -> Finding {
     let (object, namespace) = (found.object.to_string(), found.object.namespace.clone());
     Finding {
-        id: id(&format!("{namespace}/{object}")),
+        id: id_of(&found.object),
         object,
         namespace,
-        is_error: true,
+        is_error: found.is_problem(),
+        needs_success: found.requests == Some(Verdict::Failing),
         cause: one_line(&found.cause),
         remedy: found.remedies.first().map(remedy_line).unwrap_or_default(),
         is_redacted,
@@ -125,6 +132,10 @@ pub fn of_diagnosis(found: &Diagnosis, is_redacted: bool) -> Finding {
 fn remedy_line(remedy: &Remedy) -> String {
     let whole = remedy.to_string();
     one_line(if whole.len() <= TEXT_BYTES_MAX { &whole } else { &remedy.text })
+}
+
+pub fn id_of(object: &ObjectRef) -> String {
+    id(&format!("{}/{object}", object.namespace))
 }
 
 fn id(identity: &str) -> String {
@@ -141,6 +152,15 @@ pub fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_requests_are_not_resolved_by_silence() {
+        let failing = Diagnosis { requests: Some(Verdict::Failing), ..Diagnosis::default() };
+        let silent = Observation { unverified: [id_of(&failing.object)].into(), ..Observation::default() };
+        assert!(!silent.covers(&of_diagnosis(&failing, true)));
+        assert!(silent.covers(&of_diagnosis(&Diagnosis::default(), true)));
+        assert!(Observation::default().covers(&of_diagnosis(&failing, true)));
+    }
 
     #[test]
     fn finding_stored_by_0_4_loses_its_log_text() {

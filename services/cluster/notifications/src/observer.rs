@@ -81,6 +81,7 @@ fn add(seen: &mut Observation, mut report: Report) {
     report.findings.retain(|finding| !is_duplicate(finding, &seen.findings));
     seen.findings.extend(report.findings);
     seen.unreachable.extend(report.unreachable);
+    seen.unverified.extend(report.unverified);
     seen.is_partial |= report.is_partial;
     seen.is_cluster_partial |= report.truncated.iter().any(String::is_empty);
     seen.unchecked.extend(report.truncated.into_iter().filter(|name| !name.is_empty()));

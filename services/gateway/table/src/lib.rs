@@ -3,14 +3,17 @@
 //! Masters and proxies of different releases exchange these protobuf messages, so field numbers never change.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod access;
 mod backend;
 mod expression;
 mod listener;
 pub mod managed;
 mod route;
 mod table;
+mod template;
 mod versioned;
 
+pub use access::{AuthFilter, BasicAuth, ClientLimits, ExternalAuth, UNAUTHENTICATED};
 pub use backend::{Backend, BackendProtocol, BackendTls};
 pub use expression::{Expression, Groups, InvalidExpression, compile_regex};
 pub use listener::{Certificate, ClientValidation, HostOwners, KeyPair, Listener, Protocol};
@@ -20,4 +23,5 @@ pub use route::{
     Route, Rule, Target, ValueMatch,
 };
 pub use table::{Table, Update, namespace_of};
+pub use template::{Template, TemplatePart};
 pub use versioned::VersionedTable;

@@ -2,6 +2,8 @@
 
 use prost::{Enumeration, Message};
 
+use crate::access::{BasicAuth, ClientLimits, ExternalAuth};
+
 /// An HTTPRoute, GRPCRoute, TLSRoute, or one host of an Ingress.
 ///
 /// The proxy orders the matches of a host name by: `priority`; exact paths, then regular expressions, then prefixes;
@@ -226,6 +228,26 @@ pub struct Policy {
     /// If set, requests without TLS are redirected to HTTPS on this port, with status 308.
     #[prost(uint32, tag = "9")]
     pub https_redirect_port: u32,
+    /// If both kinds of authentication are set, both must succeed. See [`crate::UNAUTHENTICATED`].
+    #[prost(message, optional, boxed, tag = "10")]
+    pub basic_auth: Option<Box<BasicAuth>>,
+    #[prost(message, optional, boxed, tag = "11")]
+    pub external_auth: Option<Box<ExternalAuth>>,
+    #[prost(message, optional, boxed, tag = "12")]
+    pub limits: Option<Box<ClientLimits>>,
+    /// A [`crate::Template`]. Requests with equal values go to the same endpoint.
+    #[prost(string, tag = "13")]
+    pub hash_key: String,
+    /// The `Strict-Transport-Security` of HTTPS responses that have none, unless empty.
+    #[prost(string, tag = "14")]
+    pub hsts: String,
+}
+
+impl Policy {
+    #[must_use]
+    pub fn authenticates(&self) -> bool {
+        self.basic_auth.is_some() || self.external_auth.is_some()
+    }
 }
 
 /// Keeps a client on one target and endpoint with a cookie.

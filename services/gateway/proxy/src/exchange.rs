@@ -14,6 +14,7 @@ use crate::{
     config::route::Rule,
     connections::Activity,
     failure::Failure,
+    rate_limit::Permit,
     state::Session,
     traffic::Summary,
 };
@@ -30,6 +31,7 @@ pub struct Exchange {
     pub request: Option<(Method, Uri)>,
     pub host: HeaderValue,
     pub rule: Option<Arc<Rule>>,
+    pub permit: Option<Permit>,
     pub endpoint: Option<SocketAddr>,
     pub status: Option<u16>,
     pub bytes: u64,
@@ -47,6 +49,7 @@ impl Exchange {
             request,
             host: HeaderValue::from_static(""),
             rule: None,
+            permit: None,
             endpoint: None,
             bytes: 0,
             failure: None,

@@ -22,6 +22,11 @@ pub enum Failure {
     Misdirected,
     #[error("the request has too many headers")]
     TooManyHeaders,
+    #[error("too many requests; try again later")]
+    TooManyRequests,
+    /// With the cause, for the access log.
+    #[error("the request to the authentication server failed")]
+    Authentication(String),
     #[error("the route has no valid backend")]
     NoBackend,
     #[error("the route is not being served; check its status")]
@@ -52,7 +57,8 @@ impl Failure {
             Self::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::TooManyHeaders => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            Self::NoBackend => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
+            Self::NoBackend | Self::Authentication(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Fixed(status) => *status,
             Self::Backend(_) => StatusCode::BAD_GATEWAY,
             Self::NoEndpoints | Self::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
@@ -62,7 +68,7 @@ impl Failure {
 
     pub fn log_message(&self) -> String {
         match self {
-            Self::Backend(cause) => format!("{self}: {cause}"),
+            Self::Backend(cause) | Self::Authentication(cause) => format!("{self}: {cause}"),
             _ => self.to_string(),
         }
     }

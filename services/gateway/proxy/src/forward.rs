@@ -70,7 +70,7 @@ impl<'a> Attempts<'a> {
                 None
             };
             // A session keeps its endpoint when only the connection is stale.
-            let keeps_endpoint = pooled.is_some() && self.policy.affinity.is_some();
+            let keeps_endpoint = pooled.is_some() && self.policy.is_sticky();
             let mut lease = match pooled {
                 Some(lease) => lease,
                 None => match Box::pin(self.connect(address, deadline)).await? {
@@ -143,7 +143,7 @@ impl<'a> Attempts<'a> {
     fn connect_timeout(&self) -> ConnectTimeout {
         let total = self.policy.connect_timeout.unwrap_or(CONNECT_TIMEOUT);
         // One lost packet must not move a session.
-        let may_skip = self.policy.affinity.is_none() && self.skips < SKIPS_MAX && self.has_alternative();
+        let may_skip = !self.policy.is_sticky() && self.skips < SKIPS_MAX && self.has_alternative();
         ConnectTimeout { tcp: if may_skip { SKIP_TIMEOUT.min(total) } else { total }, total }
     }
 

@@ -12,7 +12,9 @@ use std::{
 
 use futures::future::BoxFuture;
 use gateway_table::Protocol;
+use http::{Request, header};
 use hyper::{
+    body::{Body, Incoming},
     server::conn::{http1, http2},
     service::service_fn,
 };
@@ -31,6 +33,7 @@ use crate::{
     limits::{BUFFER_BYTES, CLIENT_WINDOW_BYTES, HEAD_BYTES_MAX, STREAMS_MAX, TLS_BYTES, WAITING_BYTES},
     meter::Metered,
     pool::Stream,
+    query::QueryEscaper,
     request::{self, Http1},
     state::{Session, Worker},
     tunnel::{self, PendingUpgrade},
@@ -133,8 +136,12 @@ async fn read_client_hello(stream: &mut Metered) -> io::Result<(Accepted, Vec<u8
 
 async fn serve_http1(session: Session, stream: Box<dyn Stream>) {
     let (session, upgrade, has_length) = (Arc::new(session), PendingUpgrade::default(), Arc::<AtomicBool>::default());
+    let stream = QueryEscaper::new(stream);
+    let body_length = stream.body_length.clone();
     let stream = TokioIo::new(LengthDetector::new(stream, has_length.clone()));
-    let service = service_fn(|request| {
+    let service = service_fn(|request: Request<Incoming>| {
+        let may_upgrade = request.headers().contains_key(header::UPGRADE);
+        body_length.report(request.body().size_hint().exact().filter(|_| !may_upgrade));
         let http1 = Http1 { has_length: has_length.swap(false, Relaxed), upgrade: upgrade.clone() };
         request::handle(&session, request, Some(http1))
     });

@@ -5,6 +5,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod access_log;
+mod auth;
 mod budget;
 mod capacity;
 mod check;
@@ -25,8 +26,12 @@ mod limits;
 mod liveness;
 mod meter;
 mod metrics;
+mod password;
+mod password_queue;
 mod path;
 mod pool;
+mod query;
+mod rate_limit;
 mod recovery;
 mod request;
 mod server;
@@ -36,6 +41,7 @@ mod tests;
 mod traffic;
 mod tunnel;
 mod upload;
+mod variables;
 
 pub use control::{Control, Socket};
 pub use error::Error;

@@ -1,4 +1,4 @@
-//! Path normalization (RFC 3986, section 6.2.2), so that routes and backends see the same path.
+//! Path normalization (RFC 3986, section 6.2.2), and the other ways in which a backend may read a path.
 
 use std::borrow::Cow;
 
@@ -54,7 +54,7 @@ fn normalize_escapes(path: &str) -> Option<String> {
     Some(normalized)
 }
 
-/// The path as read by a backend that decodes slashes, accepts backslashes and drops `;parameters`.
+/// The path as read by a backend that decodes slashes, accepts backslashes and drops `;parameters` and `.` segments.
 pub fn lenient(path: &str) -> String {
     let decoded = percent_decode_str(path).decode_utf8_lossy();
     let mut lenient = String::with_capacity(path.len());
@@ -62,7 +62,8 @@ pub fn lenient(path: &str) -> String {
         if !lenient.ends_with('/') {
             lenient.push('/');
         }
-        for byte in segment.bytes().take_while(|&byte| byte != b';') {
+        let name = segment.split(';').next().filter(|name| *name != ".");
+        for byte in name.unwrap_or_default().bytes() {
             if byte.is_ascii_graphic() && byte != b'%' {
                 lenient.push(char::from(byte));
             } else {
@@ -73,9 +74,20 @@ pub fn lenient(path: &str) -> String {
     lenient
 }
 
-/// Whether some backend would find a dot segment.
+/// The path as read by a backend that takes `//name/path` for a URL without a scheme.
+pub fn after_authority(path: &str) -> Option<String> {
+    const SLASHES: [char; 2] = ['/', '\\'];
+    let authority = path.strip_prefix('/')?.strip_prefix(SLASHES)?.trim_start_matches(SLASHES);
+    Some(lenient(authority.split_once(SLASHES).unwrap_or_default().1))
+}
+
+pub fn has_dot_segment(path: &str) -> bool {
+    path.split('/').any(|segment| matches!(&*percent_decode_str(segment).decode_utf8_lossy(), "." | ".."))
+}
+
+/// Whether some backend would find a `..` segment.
 pub fn can_traverse(path: &str) -> bool {
-    lenient(path).split('/').any(|segment| matches!(segment, "." | ".."))
+    lenient(path).split('/').any(|segment| segment == "..")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The steps of one HTTP request: validate, route, filter, forward, respond.
+//! The steps of one HTTP request: validate, route, authenticate, filter, forward, respond.
 
 use std::{
     borrow::Cow,
@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use gateway_table::{Affinity, Protocol, Redirect};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, header, request::Parts};
 use http_body_util::BodyExt;
@@ -16,7 +17,8 @@ use hyper::{
 };
 
 use crate::{
-    budget::Payer,
+    auth::{Check, SessionCookies, Verdict},
+    budget::{Holder, Payer},
     config::{
         Config,
         backend::Backend,
@@ -35,6 +37,7 @@ use crate::{
     state::Session,
     tunnel::{PendingUpgrade, Upgrade},
     upload::{self, Upload},
+    variables,
 };
 
 const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
@@ -54,16 +57,20 @@ struct Handler {
     origin: Option<HeaderValue>,
     upgrade: Option<(HeaderValue, OnUpgrade)>,
     target: Option<usize>,
-    /// The endpoint in the client's affinity cookie.
+    /// The endpoint in the client's affinity cookie, or the one that the request hashes to.
     affinity: Option<u64>,
+    cookies: Option<Box<SessionCookies>>,
     /// What the request holds until its response ends.
     bytes: usize,
 }
 
 enum Action {
     Respond(Response<Bytes>),
-    Forward(Arc<Rule>, Arc<Backend>, Arc<Payer>, Option<Upload>),
+    Authenticate(Arc<Rule>, Box<Check>, Incoming),
+    Forward(Admitted),
 }
+
+type Admitted = (Arc<Rule>, Arc<Backend>, Arc<Payer>, Option<Upload>);
 
 /// Routes the request at once, so that it is accounted for even if the future is never polled.
 pub fn handle(
@@ -82,11 +89,12 @@ pub fn handle(
         upgrade: None,
         target: None,
         affinity: None,
+        cookies: None,
         bytes: REQUEST_BYTES,
     };
     let action = handler.decide(&session.worker.config.read(), &mut head, body);
     handler.bytes += headers::size(&head.headers) + head.uri.path_and_query().map_or(0, |target| target.as_str().len());
-    if !matches!(action, Ok(Action::Forward(..)) | Err(Failure::Overloaded)) {
+    if !matches!(action, Ok(Action::Authenticate(..) | Action::Forward(..)) | Err(Failure::Overloaded)) {
         handler.exchange.assign(Arc::default());
     }
     handler.exchange.activity = Some(session.connection.begin(handler.bytes + WAITING_BYTES));
@@ -94,7 +102,8 @@ pub fn handle(
     Box::pin(async move {
         let result = match action {
             Ok(Action::Respond(response)) => Ok(response.map(Source::Local)),
-            Ok(Action::Forward(rule, backend, payer, upload)) => {
+            Ok(Action::Authenticate(rule, check, body)) => handler.authenticate(rule, *check, head, body).await,
+            Ok(Action::Forward((rule, backend, payer, upload))) => {
                 handler.forward(&rule, backend, &payer, head, upload).await
             }
             Err(failure) => Err(failure),
@@ -126,6 +135,9 @@ impl Handler {
             && let Some(other) = site.find(&host, &path::lenient(&path), head)
         {
             other.rule.admit(self.exchange.client)?;
+            if !rule.policy().includes(other.rule.policy()) {
+                return Err(path::INVALID);
+            }
         }
         self.choose_target(config, rule, &head.headers);
 
@@ -140,10 +152,60 @@ impl Handler {
             return response.map(Action::Respond);
         }
         let rewrite = rule.filters(self.target).filter_map(|filters| filters.rewrite_path.as_ref()).last();
-        if rewrite.is_some() || matches!(path, Cow::Owned(_)) || head.uri.authority().is_some() {
-            head.uri = url.target(rewrite, &candidate.matcher.path)?.try_into().map_err(|_| path::INVALID)?;
+        let rewritten = rewrite.map(|rewrite| url.target(Some(rewrite), &candidate.matcher.path)).transpose()?;
+        if head.uri.authority().is_some() || matches!(path, Cow::Owned(_)) && !site.may_keep_path(&host, head, rule) {
+            head.uri = url.target(None, &candidate.matcher.path)?.try_into().map_err(|_| path::INVALID)?;
         }
-        self.prepare(config, rule, head, body)
+        let check = self.apply_policy(config, rule, head)?;
+        if let Some(target) = rewritten {
+            head.uri = target.try_into().map_err(|_| path::INVALID)?;
+        }
+        match check {
+            Some(check) => Ok(Action::Authenticate(rule.clone(), check, body)),
+            None => self.prepare(config, rule, head, body).map(Action::Forward),
+        }
+    }
+
+    /// Applies the client limits and the hash key, and returns the authentication that the request must pass.
+    fn apply_policy(&mut self, config: &Config, rule: &Rule, head: &Parts) -> Result<Option<Box<Check>>, Failure> {
+        let (policy, exchange) = (rule.policy(), &mut *self.exchange);
+        if let Some(limits) = &policy.limits
+            && !headers::contains(&limits.exempt_sources, exchange.client)
+        {
+            let holder = Holder::new(rule.namespace.clone().unwrap_or_default(), Arc::default(), exchange.client);
+            let permit = exchange.session.worker.shared.rates.admit(&limits.allowance, holder, exchange.started)?;
+            exchange.permit.replace(permit);
+        }
+        if let (Some(key), None, Some(target)) = (&policy.hash_key, &policy.affinity, self.target)
+            && let Some(backend) = config.backends.get(rule.targets[target].backend.as_str())
+        {
+            self.affinity = backend.endpoint_for(variables::expand(key, head)?.as_bytes());
+        }
+        let Some(settings) = &policy.authentication else { return Ok(None) };
+        Ok(Some(Box::new(Check::new(settings.clone(), config, exchange, head)?)))
+    }
+
+    /// Forwards the request if it passes `check`. The future is boxed, so that other requests do not pay for its size.
+    fn authenticate(
+        &mut self,
+        rule: Arc<Rule>,
+        check: Check,
+        mut head: Parts,
+        body: Incoming,
+    ) -> BoxFuture<'_, Result<Response<Source>, Failure>> {
+        Box::pin(async move {
+            let worker = self.exchange.session.worker.clone();
+            let window = if self.http1.is_some() || body.is_end_stream() { 0 } else { CLIENT_WINDOW_BYTES };
+            self.cookies = match check.run(&worker, &mut head, window as usize).await? {
+                Verdict::Allowed(cookies) => cookies,
+                Verdict::Denied(response) => return Ok(*response),
+            };
+            let (rule, backend, payer, upload) = self.prepare(&worker.config.read(), &rule, &mut head, body)?;
+            // The authentication server may have added large headers.
+            let cookies = self.cookies.as_ref().map_or(0, |cookies| headers::size(&cookies.headers));
+            let _reservation = payer.reserve(WAITING_BYTES + headers::size(&head.headers) + cookies);
+            self.forward(&rule, backend, &payer, head, upload).await
+        })
     }
 
     /// Rejects ambiguous requests, and removes what applies only to the client's connection.
@@ -256,7 +318,7 @@ impl Handler {
         rule: &Arc<Rule>,
         head: &mut Parts,
         body: Incoming,
-    ) -> Result<Action, Failure> {
+    ) -> Result<Admitted, Failure> {
         let Session { worker, connection, .. } = &*self.exchange.session;
         let backend = self.target.and_then(|target| config.backends.get(rule.targets[target].backend.as_str()));
         let backend = backend.ok_or(Failure::NoBackend)?;
@@ -279,7 +341,7 @@ impl Handler {
                 forward::mirror(worker, &payer, backend.clone(), head, upload.as_mut());
             }
         }
-        Ok(Action::Forward(rule.clone(), backend.clone(), payer, upload))
+        Ok((rule.clone(), backend.clone(), payer, upload))
     }
 
     async fn forward(
@@ -338,6 +400,14 @@ impl Handler {
             exchange.failure = Some(failure);
             response.map(Source::Local)
         });
+        if let Some(cookies) = &self.cookies {
+            cookies.add_to(&mut response);
+        }
+        if self.is_https
+            && let Some(hsts) = exchange.rule.as_ref().and_then(|rule| rule.policy().hsts.as_ref())
+        {
+            response.headers_mut().entry(header::STRICT_TRANSPORT_SECURITY).or_insert_with(|| hsts.clone());
+        }
         for filters in exchange.rule.iter().flat_map(|rule| rule.filters(self.target)) {
             if let Some(cors) = &filters.cors {
                 cors.apply(self.origin.as_ref(), response.headers_mut());

@@ -45,7 +45,9 @@ use crate::{
     liveness::Liveness,
     meter::Meters,
     metrics::{Metrics, Samples, escape},
+    password_queue::PasswordQueue,
     pool::{self, Pool},
+    rate_limit::RateLimiter,
     state::{Shared, Worker},
 };
 
@@ -107,6 +109,8 @@ pub fn serve(options: Options, control: UnixListener, log: File, stop: impl Futu
     let shared = Arc::new(Shared {
         options,
         budget,
+        passwords: PasswordQueue::default(),
+        rates: RateLimiter::default(),
         meters: Meters::default(),
         liveness: Liveness::default(),
         metrics: Metrics::default(),

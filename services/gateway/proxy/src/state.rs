@@ -14,12 +14,16 @@ use crate::{
     liveness::Liveness,
     meter::Meters,
     metrics::Metrics,
+    password_queue::PasswordQueue,
     pool::Pool,
+    rate_limit::RateLimiter,
 };
 
 pub struct Shared {
     pub options: Options,
     pub budget: Arc<Budget>,
+    pub passwords: PasswordQueue,
+    pub rates: RateLimiter,
     pub meters: Meters,
     pub liveness: Liveness,
     pub metrics: Metrics,

@@ -8,6 +8,7 @@ mod backend;
 mod expression;
 mod listener;
 pub mod managed;
+mod password;
 mod route;
 mod table;
 mod template;
@@ -17,6 +18,7 @@ pub use access::{AuthFilter, BasicAuth, ClientLimits, ExternalAuth, UNAUTHENTICA
 pub use backend::{Backend, BackendProtocol, BackendTls};
 pub use expression::{Expression, Groups, InvalidExpression, compile_regex};
 pub use listener::{Certificate, ClientValidation, HostOwners, KeyPair, Listener, Protocol};
+pub use password::PasswordHash;
 pub use prost::{DecodeError, Message};
 pub use route::{
     Affinity, Attachment, Cors, Filters, Header, HeaderChanges, Match, Mirror, PathKind, PathRewrite, Policy, Redirect,

@@ -82,6 +82,16 @@ impl Backend {
         self.endpoints.iter().find(|endpoint| endpoint.id == id)
     }
 
+    /// The id of the endpoint for `key`, by rendezvous hashing: when an endpoint is added or removed, only its keys move.
+    pub fn endpoint_for(&self, key: &[u8]) -> Option<u64> {
+        let mut hasher = fnv::FnvHasher::default();
+        hasher.write(key);
+        // FNV alone leaves the hashes of similar inputs correlated.
+        let mix = |value: u64| (value ^ (value >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let rank = |endpoint: &&Endpoint| (!endpoint.is_failed(), mix(mix(mix(hasher.finish()) ^ endpoint.id)));
+        self.endpoints.iter().max_by_key(rank).map(|endpoint| endpoint.id)
+    }
+
     /// The preferred endpoint or the next in turn. Avoids those that were `tried` or have failed, if possible.
     pub fn choose(&self, preferred: Option<u64>, tried: &[SocketAddr]) -> Option<&Endpoint> {
         if self.endpoints.len() < 2 {

@@ -14,9 +14,10 @@ use rustls::{SignatureScheme, sign::CertifiedKey};
 
 use super::{
     matcher::first_segment,
-    route::{Candidate, Route},
+    route::{Candidate, Route, Rule},
     tls::{self, Certificate, Listener},
 };
+use crate::path;
 
 #[derive(Default)]
 pub struct Index {
@@ -174,6 +175,28 @@ impl Site {
             }
         }
         None
+    }
+
+    pub fn is_reserved(&self, host: &str) -> bool {
+        matches!(self.owner(host), Owner::Reserved(_))
+    }
+
+    /// Whether the route of `candidate` lists exactly this host name.
+    pub fn names(&self, host: &str, candidate: &Arc<Candidate>) -> bool {
+        self.hosts.get(host).is_some_and(|all| all.iter().any(|own| Arc::ptr_eq(own, candidate)))
+    }
+
+    /// Whether the backend may receive the request's path as it was sent. `rule` matches the normalized path, but a
+    /// backend may read the original as a path that another rule restricts.
+    pub fn may_keep_path(&self, host: &str, request: &Parts, rule: &Arc<Rule>) -> bool {
+        let is_harmless = |reading: &str| {
+            self.find(host, reading, request)
+                .is_none_or(|other| Arc::ptr_eq(&other.rule, rule) || !other.rule.is_restricted())
+        };
+        let sent = request.uri.path();
+        !path::has_dot_segment(sent)
+            && is_harmless(sent)
+            && path::after_authority(sent).as_deref().is_none_or(is_harmless)
     }
 
     /// The rule for a TLS or TCP connection.

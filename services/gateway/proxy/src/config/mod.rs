@@ -1,5 +1,6 @@
 //! A table in the form that serves requests: parsed, indexed and immutable. Versions share what did not change.
 
+pub mod access;
 pub mod backend;
 mod cors;
 mod expressions;

@@ -2,11 +2,19 @@
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
-use gateway_table::{self as table, PathKind};
-use http::StatusCode;
+use gateway_table::{self as table, PathKind, Template};
+use http::{HeaderValue, StatusCode};
 use ipnet::IpNet;
 
-use super::{Invalid, expressions::Expressions, filters::Filters, index::patterns, matcher::Matcher, networks};
+use super::{
+    Invalid,
+    access::{Authentication, ClientLimits, template},
+    expressions::Expressions,
+    filters::Filters,
+    index::patterns,
+    matcher::Matcher,
+    networks,
+};
 use crate::{failure::Failure, headers::contains, metrics::RouteMetrics};
 
 pub struct Route {
@@ -60,6 +68,10 @@ pub struct Policy {
     pub body_bytes_max: Option<u64>,
     pub affinity: Option<table::Affinity>,
     pub https_redirect_port: Option<u32>,
+    pub authentication: Option<Arc<Authentication>>,
+    pub limits: Option<Box<ClientLimits>>,
+    pub hash_key: Option<Template>,
+    pub hsts: Option<HeaderValue>,
     allowed_sources: Vec<IpNet>,
     denied_sources: Vec<IpNet>,
 }
@@ -143,12 +155,13 @@ impl Rule {
                 filters: filters(target.filters)?,
             });
         }
+        let policy = source.policy.map(|policy| Policy::new(*policy, &metrics.name).map(Box::new)).transpose()?;
         Ok(Self {
             namespace,
             metrics,
             targets: targets.into(),
             filters: filters(source.filters)?,
-            policy: source.policy.map(|policy| Policy::new(*policy).map(Box::new)).transpose()?,
+            policy,
             status: if source.status == 0 { None } else { Some(StatusCode::from_u16(source.status.try_into()?)?) },
         })
     }
@@ -164,6 +177,14 @@ impl Rule {
             return Err(Failure::Forbidden);
         }
         self.status.map_or(Ok(()), |status| Err(Failure::Fixed(status)))
+    }
+
+    pub fn is_restricted(&self) -> bool {
+        let policy = self.policy();
+        self.status.is_some()
+            || policy.restricts_sources()
+            || policy.authentication.is_some()
+            || policy.limits.is_some()
     }
 
     /// The index of a random target, by weight.
@@ -186,7 +207,23 @@ impl Rule {
 }
 
 impl Policy {
-    fn new(source: table::Policy) -> Result<Self, Invalid> {
+    pub fn restricts_sources(&self) -> bool {
+        !self.allowed_sources.is_empty() || !self.denied_sources.is_empty()
+    }
+
+    /// Whether requests should stay on their endpoint.
+    pub fn is_sticky(&self) -> bool {
+        self.affinity.is_some() || self.hash_key.is_some()
+    }
+
+    /// Whether this policy enforces the authentication and the limits of `other`.
+    pub fn includes(&self, other: &Self) -> bool {
+        (other.authentication.is_none() || other.authentication == self.authentication)
+            && (other.limits.is_none() || other.limits == self.limits)
+    }
+
+    fn new(mut source: table::Policy, route: &str) -> Result<Self, Invalid> {
+        let authentication = Authentication::take(&mut source)?;
         // The upper bound, 49 days, keeps deadlines from overflowing.
         let timeout = |ms: u64| (ms > 0).then(|| Duration::from_millis(ms.min(u32::MAX.into())));
         Ok(Self {
@@ -196,6 +233,14 @@ impl Policy {
             read_timeout: timeout(source.read_timeout_ms),
             body_bytes_max: Some(source.body_bytes_max).filter(|&bytes| bytes > 0),
             https_redirect_port: Some(source.https_redirect_port).filter(|&port| port > 0),
+            authentication,
+            limits: source
+                .limits
+                .as_deref()
+                .map(|limits| ClientLimits::new(limits, route).map(Box::new))
+                .transpose()?,
+            hash_key: (!source.hash_key.is_empty()).then(|| template(&source.hash_key)).transpose()?,
+            hsts: (!source.hsts.is_empty()).then(|| HeaderValue::from_str(&source.hsts)).transpose()?,
             allowed_sources: networks(&source.allowed_sources)?,
             denied_sources: networks(&source.denied_sources)?,
             affinity: source.affinity,

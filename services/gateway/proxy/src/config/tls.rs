@@ -144,7 +144,8 @@ impl BackendTls {
     }
 }
 
-/// Both verifiers leave handshake signatures to rustls.
+/// Both verifiers leave handshake signatures to rustls. If every certificate is accepted, a signature proves nothing, and
+/// checking it would reject X.509 v1 certificates, which rustls cannot parse.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -153,6 +154,9 @@ macro_rules! verify_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            if self.accepts_all() {
+                return Ok(HandshakeSignatureValid::assertion());
+            }
             crypto::verify_tls12_signature(message, certificate, signed, &PROVIDER.signature_verification_algorithms)
         }
 
@@ -162,6 +166,9 @@ macro_rules! verify_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            if self.accepts_all() {
+                return Ok(HandshakeSignatureValid::assertion());
+            }
             crypto::verify_tls13_signature(message, certificate, signed, &PROVIDER.signature_verification_algorithms)
         }
 
@@ -178,6 +185,12 @@ struct BackendVerifier {
     roots: Option<Arc<RootCertStore>>,
     dns_names: Vec<String>,
     uris: Vec<String>,
+}
+
+impl BackendVerifier {
+    fn accepts_all(&self) -> bool {
+        self.roots.is_none()
+    }
 }
 
 impl ServerCertVerifier for BackendVerifier {
@@ -209,6 +222,12 @@ impl ServerCertVerifier for BackendVerifier {
 /// Requests a client certificate, but accepts any or none.
 #[derive(Debug)]
 struct AnyClient;
+
+impl AnyClient {
+    fn accepts_all(&self) -> bool {
+        true
+    }
+}
 
 impl ClientCertVerifier for AnyClient {
     fn client_auth_mandatory(&self) -> bool {

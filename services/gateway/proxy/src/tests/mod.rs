@@ -1,5 +1,6 @@
 //! Tests of a whole proxy, with clients and backends on loopback.
 
+mod access;
 mod changes;
 mod failover;
 mod harness;

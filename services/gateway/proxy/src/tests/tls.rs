@@ -7,6 +7,7 @@ use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer},
     server::WebPkiClientVerifier,
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
@@ -180,4 +181,23 @@ async fn backend_certificates_are_verified() {
             .await;
         has(proxy.get("/").await, &[expected]);
     }
+}
+
+#[tokio::test]
+async fn unverified_backend_may_have_a_version_1_certificate() {
+    let (db, (listener, address)) = (Identity::new("db.test"), listen().await);
+    let mut der = db.certificate.to_vec();
+    let version = der.windows(5).position(|field| field == [0xa0, 3, 2, 1, 2]).unwrap();
+    der[version + 4] = 0;
+    let key = rustls::crypto::ring::sign::any_supported_type(&db.key).unwrap();
+    let resolver = SingleCertAndKey::from(CertifiedKey::new(vec![der.into()], key));
+    let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(resolver));
+    tokio::spawn(async move {
+        let stream = listener.accept().await.unwrap().0;
+        serve_echo(Box::new(TlsAcceptor::from(Arc::new(config)).accept(stream).await.unwrap()), "tls").await;
+    });
+    let tls = Some(Box::new(BackendTls { skip_verification: true, ..BackendTls::default() }));
+    let mut proxy = Proxy::start(vec![rule("/", "a")]).await;
+    proxy.change(|table| table.backends.insert("a".into(), Backend { tls, ..backend(&[address]) })).await;
+    has(proxy.get("/").await, &["<tls>"]);
 }

@@ -92,6 +92,21 @@ class Greedy(Tenant):
         eventually(lambda: self.client.run("curl", "-sfI", "-H", "Host: greedy.test", self.cluster.address))
         return "greedy.test"
 
+    @cached_property
+    def guarded_sites(self) -> dict[str, str]:
+        """The host of each load: the costliest password hash, an authentication server with a large response, and limits."""
+        self.kubectl("create", "secret", "generic", "users", f"--from-literal=auth=user:$2y$12${'.' * 53}")
+        settings = {
+            "passwords": ["auth-type=basic", "auth-secret=users"],
+            "subrequests": [f"auth-url=http://{self.site}/", f"auth-signin=http://{self.site}/?{'$http_x_padding' * 8}"],
+            "limits": ["limit-rpm=1", "limit-connections=1", f"upstream-hash-by={'$http_x_padding' * 8}"],
+        }
+        for name, annotations in settings.items():
+            flags = [f"--annotation=nginx.ingress.kubernetes.io/{annotation}" for annotation in annotations]
+            self.kubectl("create", "ingress", name, f"--rule={name}.test/*=server:80", *flags)
+        eventually(lambda: self.client.run("curl", "-sfI", "-H", "Host: limits.test", self.cluster.address))
+        return {name: f"{name}.test" for name in settings}
+
 
 @dataclass(frozen=True)
 class Caller:
@@ -189,6 +204,9 @@ def gateway(caller: Caller) -> Iterator[tuple[str, Load]]:
     yield "capture groups", Load(GATEWAY, 2, requests, tls=False)
     yield "unread downloads", Load(GATEWAY, 500, caller.http1("GET /", host=site), tls=False)
     yield "unfinished headers", Load(GATEWAY, 8000, caller.http1("GET /", "x-padding: " + "x" * 30_000, site), tls=False)
+    wrong_login = f"authorization: Basic dXNlcjp4\r\nx-padding: {'x' * 4000}\r\n\r\n"
+    for name, host in caller.tenant.guarded_sites.items():
+        yield name, Load(GATEWAY, 500, caller.http1("HEAD /", wrong_login, host), tls=False)
 
 
 def handshakes(_: Caller) -> Iterator[tuple[str, Load]]:
@@ -236,7 +254,7 @@ class Scene:
             eventually(lambda: all(one.is_at_peak() for one in floods.values()), 180)
             eventually(lambda: all(set(one.outcomes) - TIMED_OUT for one in floods.values()), patience)
         for name, one in floods.items():
-            of_gateway = {"404", "502", "503"} if one.load.port == GATEWAY else set()
+            of_gateway = {"404", "500", "502", "503"} if one.load.port == GATEWAY else set()
             assert set(one.outcomes) <= REJECTED | SERVED | TIMED_OUT | of_gateway, f"{name}: {one.outcomes}"
         # The client's share is released when it leaves.
         eventually(lambda: self.tenant.kubectl("get", "serviceaccounts"))

@@ -1,4 +1,4 @@
-//! The TLS material in a Secret or ConfigMap. It is validated on first use.
+//! The passwords and TLS material in a Secret or ConfigMap. The latter is validated on first use.
 
 use std::sync::OnceLock;
 
@@ -10,11 +10,14 @@ use rustls::{
     sign::CertifiedKey,
 };
 
+use crate::passwords::Passwords;
+
 /// Bounds what one object adds to a table. A bundle of all public CAs fits.
 const CA_BYTES_MAX: usize = 256 << 10;
 const KEY_PAIR_BYTES_MAX: usize = 32 << 10;
 
 pub struct Credentials {
+    pub passwords: Option<Box<Passwords>>,
     pair: KeyPair,
     ca_pem: Vec<u8>,
     expiry: OnceLock<Result<i64, &'static str>>,
@@ -23,7 +26,7 @@ pub struct Credentials {
 
 impl PartialEq for Credentials {
     fn eq(&self, other: &Self) -> bool {
-        self.pair == other.pair && self.ca_pem == other.ca_pem
+        self.pair == other.pair && self.ca_pem == other.ca_pem && self.passwords == other.passwords
     }
 }
 
@@ -31,7 +34,13 @@ impl Credentials {
     pub fn read<'a>(data: impl Fn(&str) -> Option<&'a [u8]>) -> Self {
         let [chain_pem, key_pem, ca_pem] =
             ["tls.crt", "tls.key", "ca.crt"].map(|key| data(key).unwrap_or_default().to_vec());
-        Self { pair: KeyPair { chain_pem, key_pem }, ca_pem, expiry: OnceLock::new(), has_ca: OnceLock::new() }
+        Self {
+            passwords: None,
+            pair: KeyPair { chain_pem, key_pem },
+            ca_pem,
+            expiry: OnceLock::new(),
+            has_ca: OnceLock::new(),
+        }
     }
 
     /// Returns the key pair and its expiry in Unix seconds.

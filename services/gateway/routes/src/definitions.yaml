@@ -224,8 +224,20 @@ types:
         requestRedirect, urlRewrite and cors must be set exactly if type names them: >-
           has(self.requestRedirect) == (self.type == 'RequestRedirect')
           && has(self.urlRewrite) == (self.type == 'URLRewrite') && has(self.cors) == (self.type == 'CORS')
+        externalAuth must be set exactly if type names it: has(self.externalAuth) == (self.type == 'ExternalAuth')
       properties:
-        type: {enum: [RequestHeaderModifier, ResponseHeaderModifier, RequestMirror, RequestRedirect, URLRewrite, ExtensionRef, CORS]}
+        type: {enum: [RequestHeaderModifier, ResponseHeaderModifier, RequestMirror, RequestRedirect, URLRewrite, ExtensionRef, CORS, ExternalAuth]}
+        externalAuth:
+          required: [protocol, backendRef]
+          properties:
+            protocol: {enum: [HTTP]}
+            backendRef: ServiceRef
+            forwardBody: {properties: {maxSize: {is: Int, maximum: 0}}}
+            http:
+              properties:
+                path: {maxLength: 1024}
+                allowedHeaders: {is: Set, maxItems: 64, items: Token}
+                allowedResponseHeaders: {is: Set, maxItems: 64, items: Token}
         urlRewrite: Rewrite
         requestRedirect:
           is: Rewrite

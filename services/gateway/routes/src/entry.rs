@@ -28,7 +28,9 @@ use crate::{
     credentials::Credentials,
     definitions,
     ingress::{self, Ingress},
+    isolation::Isolation,
     key::{Key, Kind},
+    passwords::Passwords,
     route::Route,
     spec,
 };
@@ -79,9 +81,11 @@ pub enum Content {
     Ingress(Box<Ingress>),
     Policy(Box<spec::Policy>),
     Grant(spec::Grant),
+    Isolation(Isolation),
     /// `whole` is kept only for the Service of a Gateway.
     Service {
         ports: Vec<ServicePort>,
+        selector: Box<[(String, String)]>,
         is_external_name: bool,
         whole: Option<Box<Service>>,
     },
@@ -119,6 +123,8 @@ pub struct Endpoint {
     pub address: SocketAddr,
     /// Otherwise it is terminating, but still serving.
     pub is_ready: bool,
+    /// Whether it comes from the selector of the Service, rather than from a user.
+    pub is_selected: bool,
 }
 
 #[derive(Deserialize)]
@@ -177,6 +183,7 @@ impl Entry {
             }
             Kind::BackendTlsPolicy => Content::Policy(custom(raw, &mut status)?),
             Kind::ReferenceGrant => Content::Grant(custom(raw, &mut status)?),
+            Kind::NetworkPolicy => Content::Isolation(Isolation::of(Message::decode(raw)?)),
             Kind::Service => service(&meta, Service::decode(raw)?),
             Kind::EndpointSlice => slice(&meta, &EndpointSlice::decode(raw)?),
             Kind::Secret => secret(&meta, &Secret::decode(raw)?),
@@ -212,12 +219,15 @@ fn service(meta: &ObjectMeta, service: Service) -> Content {
     });
     Content::Service {
         ports: ports.collect(),
+        selector: service.spec.iter().flat_map(|spec| spec.selector.clone()).collect(),
         is_external_name: service.spec.as_ref().is_some_and(|spec| spec.r#type == "ExternalName"),
         whole: controller_of(meta).is_some_and(|owner| owner.kind == Kind::Gateway.name()).then(|| Box::new(service)),
     }
 }
 
 fn slice(meta: &ObjectMeta, slice: &EndpointSlice) -> Content {
+    let manager = meta.labels.get(label::ENDPOINT_SLICE_MANAGED_BY);
+    let is_selected = manager.is_some_and(|manager| manager == "endpointslice-controller.k8s.io");
     let mut endpoints = Vec::new();
     for endpoint in &slice.endpoints {
         let conditions = endpoint.conditions.unwrap_or_default();
@@ -226,7 +236,7 @@ fn slice(meta: &ObjectMeta, slice: &EndpointSlice) -> Content {
         let Some(ip) = ip.filter(|_| is_ready || conditions.serving == Some(true)) else { continue };
         endpoints.extend(slice.ports.iter().filter_map(|port| {
             let address = SocketAddr::new(ip, port.port?.try_into().ok()?);
-            Some(Endpoint { port_name: port.name.clone().unwrap_or_default(), address, is_ready })
+            Some(Endpoint { port_name: port.name.clone().unwrap_or_default(), address, is_ready, is_selected })
         }));
     }
     let name = meta.labels.get(label::SERVICE_NAME).map_or("", String::as_str);
@@ -241,7 +251,9 @@ fn secret(meta: &ObjectMeta, secret: &Secret) -> Content {
             return Content::Certificate(Box::new(record));
         }
     }
-    Content::Credentials(Box::new(Credentials::read(data)))
+    let mut credentials = Box::new(Credentials::read(data));
+    credentials.passwords = Passwords::read(secret);
+    Content::Credentials(credentials)
 }
 
 fn config_map(meta: &ObjectMeta, map: ConfigMap) -> Content {

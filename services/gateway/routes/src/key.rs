@@ -23,10 +23,11 @@ pub enum Kind {
     EndpointSlice,
     Secret,
     Namespace,
+    NetworkPolicy,
 }
 
 impl Kind {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Definition,
         Self::GatewayClass,
         Self::IngressClass,
@@ -44,6 +45,7 @@ impl Kind {
         Self::EndpointSlice,
         Self::Secret,
         Self::Namespace,
+        Self::NetworkPolicy,
     ];
     pub(crate) const ROUTES: [Self; 4] = [Self::HttpRoute, Self::GrpcRoute, Self::TlsRoute, Self::TcpRoute];
 
@@ -66,6 +68,7 @@ impl Kind {
             Self::EndpointSlice => ["discovery.k8s.io", "EndpointSlice", "endpointslices"],
             Self::Secret => ["", "Secret", "secrets"],
             Self::Namespace => ["", "Namespace", "namespaces"],
+            Self::NetworkPolicy => ["networking.k8s.io", "NetworkPolicy", "networkpolicies"],
         }
     }
 
@@ -91,7 +94,15 @@ impl Kind {
 
     /// Whether objects of this kind matter only while a Gateway exists.
     pub fn is_dependency(self) -> bool {
-        matches!(self, Self::ConfigMap | Self::Service | Self::EndpointSlice | Self::Secret | Self::Namespace)
+        matches!(
+            self,
+            Self::ConfigMap
+                | Self::Service
+                | Self::EndpointSlice
+                | Self::Secret
+                | Self::Namespace
+                | Self::NetworkPolicy
+        )
     }
 }
 

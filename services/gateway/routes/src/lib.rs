@@ -4,6 +4,7 @@
 //! follows its changes, and [`plan()`] returns the next write for one object.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod access;
 mod compile;
 mod compiled;
 mod credentials;
@@ -12,8 +13,10 @@ mod desired;
 mod entry;
 mod hostname;
 mod ingress;
+mod isolation;
 mod key;
 mod links;
+mod passwords;
 mod plan;
 mod route;
 mod snapshot;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::{
+    access::add_references,
     compile::Resolver,
     entry::Content,
     hostname::{is_top_level, scope, scopes},
@@ -40,6 +41,7 @@ impl References {
         let (backends, hosts) = match resolver.snapshot.content(key)? {
             Content::Route(route) => {
                 objects.extend(route.tls_secret.clone());
+                add_references(key, route.rules.iter(), &mut objects);
                 let may_be_shared = route
                     .parents
                     .iter()
@@ -49,6 +51,8 @@ impl References {
             Content::Ingress(ingress) => {
                 objects.extend(ingress.hosts.values().filter_map(|host| host.secret.clone()));
                 objects.extend(ingress.upstream_tls.as_ref().and_then(|tls| tls.secret.clone()));
+                let paths = ingress.hosts.values().flat_map(|host| &host.paths);
+                add_references(key, paths.map(|path| &path.rule), &mut objects);
                 (&ingress.backends, ingress.hosts.keys().cloned().collect())
             }
             _ => return None,

@@ -10,6 +10,7 @@ use objects::gateway::{HTTPS_REDIRECT_ANNOTATION, TLS_SECRET_ANNOTATION};
 use serde_json::Value;
 
 use crate::{
+    access::{annotated_policy, basic_filter, external_filter},
     desired::Problem,
     key::{Key, Kind},
     spec::{self, Reference},
@@ -35,7 +36,7 @@ pub struct Route {
     pub backends: Vec<BackendRef>,
     /// Why the first invalid rule is missing from `rules`.
     pub dropped: Option<Problem>,
-    /// A reference to an unsupported kind.
+    /// A reference to an unsupported kind, or an invalid annotation.
     pub unresolved: Option<Problem>,
     pub tls_secret: Option<Key>,
     pub redirects_to_https: bool,
@@ -81,22 +82,32 @@ impl Route {
     pub fn parse(key: &Key, annotations: &BTreeMap<String, String>, spec: spec::Route) -> Self {
         let parent =
             |parent: Reference| Some((parent.key(&[Kind::Gateway, Kind::ListenerSet], key)?, Arc::new(parent)));
+        let (policy, unresolved) = annotated_policy(key.kind, annotations);
         let mut route = Self {
+            unresolved,
             parents: spec.parent_refs.into_iter().filter_map(parent).collect(),
             hostnames: spec.hostnames,
             tls_secret: annotations.get(TLS_SECRET_ANNOTATION).map(|name| Key::new(Kind::Secret, &key.namespace, name)),
             redirects_to_https: annotations.get(HTTPS_REDIRECT_ANNOTATION).is_some_and(|value| value == "true"),
             ..Self::default()
         };
+        let mut is_closed = false;
         for (index, rule) in spec.rules.into_iter().enumerate() {
             let name = if rule.name.is_empty() { index.to_string() } else { rule.name.clone() };
-            match route.rule(key, rule) {
+            let authenticates =
+                rule.filters.iter().any(|filter| filter.r#type == "ExternalAuth" || basic_filter(filter).is_some());
+            match route.rule(key, rule, &policy) {
                 Ok(rule) => route.rules.push(rule),
                 Err(problem) => {
+                    is_closed |= authenticates;
                     // Gateway API prescribes the first two words.
                     route.dropped.get_or_insert(unsupported(format!("Dropped Rule {name}: {}", problem.message)));
                 }
             }
+        }
+        if is_closed {
+            // The other rules would serve the requests of the dropped one without authentication.
+            route.rules.iter_mut().for_each(|rule| rule.status = 500);
         }
         route.parents.shrink_to_fit();
         route.rules.shrink_to_fit();
@@ -104,15 +115,16 @@ impl Route {
         route
     }
 
-    fn rule(&mut self, key: &Key, spec: spec::Rule) -> Result<Rule, Problem> {
+    fn rule(&mut self, key: &Key, mut spec: spec::Rule, annotated: &Policy) -> Result<Rule, Problem> {
         if let Some(field) = spec.unknown.keys().next() {
             return Err(unsupported(format!("the field {field} is not supported")));
         }
-        let policy = Policy {
+        let mut policy = Policy {
             request_timeout_ms: milliseconds(&spec.timeouts.request)?,
             backend_timeout_ms: milliseconds(&spec.timeouts.backend_request)?,
-            ..Policy::default()
+            ..annotated.clone()
         };
+        spec.filters.retain(|filter| !self.add_authentication(key, filter, &mut policy));
         let matches = spec.matches.into_iter().map(request_match).collect::<Result<_, _>>()?;
         let mut rule = Rule { matches, policy: boxed(policy), ..Rule::default() };
         rule.matches.shrink_to_fit();
@@ -125,6 +137,19 @@ impl Route {
             });
         }
         Ok(rule)
+    }
+
+    /// Returns whether `filter` became a part of `policy`.
+    fn add_authentication(&mut self, key: &Key, filter: &spec::Filter, policy: &mut Policy) -> bool {
+        if let (None, Some(basic)) = (&policy.basic_auth, basic_filter(filter)) {
+            policy.basic_auth = Some(basic);
+        } else if let (None, Some(mut external)) = (&policy.external_auth, external_filter(filter)) {
+            external.backend = self.backend(key, &filter.external_auth.backend_ref);
+            policy.external_auth = Some(external);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Returns the backend's id, which is empty for an unsupported kind.
@@ -191,7 +216,7 @@ impl Route {
                     // The filter may authenticate, so requests must neither skip it nor fall through to another rule.
                     *status = 500;
                     let message = format!(
-                        "filters of type {other} are not supported, so rules that use them respond with status 500"
+                        "a filter of type {other} is not supported, so its rule responds with status 500; for authentication, give the rule itself one BasicAuth extension, or one ExternalAuth filter with protocol HTTP and no forwardBody"
                     );
                     self.unresolved.get_or_insert(Problem::new("InvalidKind", message));
                 }

@@ -8,6 +8,7 @@ use proto::{Object, envelope};
 use crate::{
     definitions,
     entry::{Content, DecodeError, Endpoint, Entry},
+    isolation::{Isolation, policies_of},
     key::{Key, Kind},
 };
 
@@ -52,7 +53,7 @@ impl Snapshot {
         let [before, after] = [&old, &new].map(|entry| entry.as_ref().map(|entry| (&entry.uid, &entry.content)));
         let (mut inputs, mut hosts) = (Vec::new(), Vec::new());
         if before != after {
-            inputs.push(key.clone());
+            inputs.push(if kind == Kind::NetworkPolicy { policies_of(&key.namespace) } else { key.clone() });
             hosts = changed_hosts(before.map(|(_, content)| content), after.map(|(_, content)| content));
             if matches!(after, Some((_, Content::Namespace { hosts, .. })) if !hosts.is_empty()) {
                 self.reserving.insert(key.clone());
@@ -130,6 +131,13 @@ impl Snapshot {
         self.entries
             .range(Key::new(kind, namespace, "")..)
             .take_while(move |(key, _)| key.kind == kind && &*key.namespace == namespace)
+    }
+
+    pub(crate) fn isolations<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Isolation> {
+        self.in_namespace(Kind::NetworkPolicy, namespace).filter_map(|(_, entry)| match &entry.content {
+            Content::Isolation(isolation) => Some(isolation),
+            _ => None,
+        })
     }
 
     pub(crate) fn endpoints(&self, service: &Key) -> impl Iterator<Item = &Endpoint> {

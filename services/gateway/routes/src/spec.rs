@@ -272,6 +272,25 @@ pub struct Filter {
     pub url_rewrite: Url,
     pub request_mirror: Mirror,
     pub cors: Cors,
+    pub extension_ref: Reference,
+    pub external_auth: ExternalAuth,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ExternalAuth {
+    pub protocol: String,
+    pub backend_ref: Reference,
+    pub http: HttpAuth,
+    pub forward_body: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct HttpAuth {
+    pub path: String,
+    pub allowed_headers: Vec<String>,
+    pub allowed_response_headers: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]

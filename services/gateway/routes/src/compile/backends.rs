@@ -20,7 +20,7 @@ use crate::{
 const NOT_FOUND: &str = "BackendNotFound";
 
 pub struct Backends<'a> {
-    resolver: &'a Resolver<'a>,
+    pub resolver: &'a Resolver<'a>,
     gateway: &'a Key,
     pub client_certificate: Result<Option<&'a KeyPair>, Problem>,
     /// Each with its size in the table.
@@ -53,7 +53,8 @@ impl<'a> Backends<'a> {
     pub fn resolve(&mut self, from: &Key, references: &'a [BackendRef], tls: Option<&UpstreamTls>) -> Option<Problem> {
         for reference in references {
             if !self.resolved.contains_key(reference.id.as_str()) {
-                let backend = self.backend(from, reference, tls);
+                let backend =
+                    self.resolver.permit(from, &reference.service).and_then(|()| self.backend(reference, tls));
                 let bytes = reference.id.len() + backend.as_ref().map_or(0, Message::encoded_len);
                 let backend = backend.and_then(|backend| self.budget.charge(from, bytes).map(|()| backend));
                 self.resolved.insert(&reference.id, (backend, bytes));
@@ -76,9 +77,24 @@ impl<'a> Backends<'a> {
         }
     }
 
-    fn backend(&mut self, from: &Key, reference: &BackendRef, tls: Option<&UpstreamTls>) -> Result<Backend, Problem> {
+    /// Resolves a backend and adds it to the table. The caller has checked that `from` may use it.
+    pub fn serve_permitted(
+        &mut self,
+        from: &Key,
+        reference: &BackendRef,
+        tls: Option<BackendTls>,
+    ) -> Result<(), Problem> {
+        let backend = Backend { tls: tls.map(Box::new), ..self.backend(reference, None)? };
+        let bytes = reference.id.len() + backend.encoded_len();
+        self.resolver.count(from, Total::TableBytes(from.namespace.clone()), bytes);
+        self.budget.charge(from, bytes)?;
+        self.resolver.count(from, Total::BackendUses(self.gateway.clone(), reference.id.clone()), 1);
+        self.used.insert(reference.id.clone(), backend);
+        Ok(())
+    }
+
+    fn backend(&mut self, reference: &BackendRef, tls: Option<&UpstreamTls>) -> Result<Backend, Problem> {
         let BackendRef { service, port, transport, .. } = reference;
-        self.resolver.permit(from, service)?;
         let Some(Content::Service { ports, is_external_name, .. }) = self.resolver.get(service) else {
             return Err(Problem::new(NOT_FOUND, format!("{service} does not exist")));
         };

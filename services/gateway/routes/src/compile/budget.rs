@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, LazyLock, Mutex, PoisonError},
 };
 
-use gateway_table::{Message, PathKind, Rule, compile_regex};
+use gateway_table::{Message, PathKind, Policy, Rule, compile_regex};
 
 use super::{ledger::Total, ownership::Claim, references::Resolver};
 use crate::{desired::Problem, key::Key};
@@ -16,6 +16,8 @@ pub const BYTES_MAX: usize = 32 << 20;
 /// Estimates of what the proxy adds to the encoded size. A host includes its automatic certificate.
 const HOST_BYTES: usize = 2 << 10;
 const MATCH_OR_TARGET_BYTES: usize = 256;
+const USER_OR_HEADER_BYTES: usize = 256;
+const TEMPLATE_BYTES: usize = 1 << 10;
 /// The proxy indexes each match under each host, for HTTP and HTTPS.
 const INDEX_ENTRY_BYTES: usize = 32;
 const MEASUREMENTS_MAX: usize = 400_000;
@@ -44,6 +46,7 @@ impl<'a> Budget<'a> {
         for rule in rules {
             bytes += rule.encoded_len() + (rule.matches.len() + rule.targets.len()) * MATCH_OR_TARGET_BYTES;
             bytes += hosts * rule.matches.len() * INDEX_ENTRY_BYTES;
+            bytes += rule.policy.as_deref().map_or(0, policy_bytes);
             for matched in &rule.matches {
                 let values =
                     matched.headers.iter().chain(&matched.query).chain(&matched.cookies).filter(|value| value.is_regex);
@@ -63,6 +66,17 @@ impl<'a> Budget<'a> {
     pub fn charge(&mut self, owner: &Key, bytes: usize) -> Result<(), Problem> {
         self.usage.entry(owner.namespace.clone()).or_default().add(owner, bytes)
     }
+}
+
+fn policy_bytes(policy: &Policy) -> usize {
+    let mut entries = policy.basic_auth.as_ref().map_or(0, |basic| basic.users.len());
+    let mut templates = usize::from(!policy.hash_key.is_empty());
+    if let Some(external) = &policy.external_auth {
+        entries +=
+            external.response_headers.len() + external.filter.as_ref().map_or(0, |filter| filter.request_headers.len());
+        templates += 5;
+    }
+    entries * USER_OR_HEADER_BYTES + templates * TEMPLATE_BYTES
 }
 
 /// The measured size of an expression. It is remembered by hash, because every pass asks again and compiling is slow.

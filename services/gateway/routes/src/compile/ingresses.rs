@@ -6,6 +6,7 @@ use gateway_table::{self as table, Attachment, PathKind, Protocol, Route, Rule, 
 use objects::gateway::{CertificateState, Report};
 
 use super::{
+    authentication::authenticate,
     gateway::Gateway,
     ownership::Claim,
     shared::{Shared, redirect_to_https},
@@ -158,6 +159,11 @@ impl<'a> Ingresses<'a> {
         shared.owners.check(name, &key.namespace)?;
         let mut attachments = attachments(gateway, &key.namespace, name)?;
         let (id, mut rules) = (format!("{}/{name}", key.id()), self.rules(&key.namespace, name, host, report));
+        if let Some(problem) = authenticate(&mut gateway.backends, key, &mut rules)
+            && !report.errors.contains(&problem.message)
+        {
+            report.errors.push(problem.message);
+        }
         if let Err(problem) = gateway.backends.budget.charge_route(key, 1, &rules) {
             if rules.iter().any(is_restricted) {
                 // Another Ingress for this host would otherwise serve these paths without the restriction.

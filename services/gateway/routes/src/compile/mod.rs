@@ -1,5 +1,6 @@
 //! One pass of the compiler: derives tables and desired states from all Gateways and a selection of routes.
 
+mod authentication;
 mod backends;
 mod budget;
 mod gateway;

@@ -6,6 +6,7 @@ use gateway_table::{self as table, Attachment};
 use objects::gateway::{CertificateState, Report};
 
 use super::{
+    authentication::authenticate,
     gateway::Gateway,
     ledger::Total,
     listeners::Listener,
@@ -62,10 +63,16 @@ impl<'a> Candidate<'a> {
             .as_ref()
             .filter(|_| hosts.is_empty())
             .or(route.dropped.as_ref().filter(|_| route.rules.is_empty()));
-        let oversized = gateway.backends.budget.charge_route(key, hosts.len(), &route.rules).err();
+        let mut rules = route.rules.clone();
+        let unauthenticated = authenticate(&mut gateway.backends, key, &mut rules);
+        let oversized = gateway.backends.budget.charge_route(key, hosts.len(), &rules).err();
         let invalid = invalid.or(oversized.as_ref());
         let partial = route.dropped.as_ref().or(conflict.as_ref());
-        let unresolved = gateway.backends.resolve(key, &route.backends, None).or_else(|| route.unresolved.clone());
+        let unresolved = gateway
+            .backends
+            .resolve(key, &route.backends, None)
+            .or(unauthenticated)
+            .or_else(|| route.unresolved.clone());
         let Desired::Parents(statuses, report) =
             desired.entry(key.clone()).or_insert(Desired::Parents(Vec::new(), None))
         else {
@@ -96,7 +103,7 @@ impl<'a> Candidate<'a> {
             gateway.resolver.count(key, Total::Attached(gateway.key.clone(), attachment.listener.clone()), 1);
         }
         attachments.retain(|attachment| gateway.table.listeners.contains_key(&attachment.listener));
-        let mut compiled = table::Route { attachments, rules: route.rules.clone(), created, ..table::Route::default() };
+        let mut compiled = table::Route { attachments, rules, created, ..table::Route::default() };
         if let Some(shared) = shared {
             let report = report.insert(self.secure(gateway, shared, &hosts, &mut compiled));
             let problems =

@@ -1,5 +1,6 @@
 //! Tests on an in-memory cluster that applies the planned writes until none is left.
 
+mod authentication;
 mod gateways;
 mod incremental;
 mod ingresses;

@@ -1,0 +1,88 @@
+use gateway_table::{Rule, UNAUTHENTICATED};
+
+use super::*;
+
+const BASIC: &str = "{type: ExtensionRef, extensionRef: {group: forestay.dev, kind: BasicAuth, name: users}}";
+
+fn with_route(rules: &str) -> Cluster {
+    let (mut cluster, metadata) = (Cluster::new(), "metadata: {annotations: {forestay.dev/limit-rps: '5'}}");
+    cluster.apply(
+        Kind::HttpRoute,
+        "a/r",
+        &format!("{metadata}, spec: {{{SHARED}, hostnames: [shop.test], rules: [{rules}]}}"),
+    );
+    cluster.assign("192.0.2.1");
+    cluster
+}
+
+fn with_auth_url(url: &str) -> Cluster {
+    let (mut cluster, annotations) = (Cluster::new(), json!({"nginx.ingress.kubernetes.io/auth-url": url}));
+    let spec = "rules: [{host: shop.test}], defaultBackend: {service: {name: web, port: {number: 80}}}";
+    cluster.apply(Kind::Service, "b/web", "spec: {selector: {app: login}}");
+    cluster.apply(Kind::Ingress, "a/r", &format!("metadata: {{annotations: {annotations}}}, spec: {{{spec}}}"));
+    cluster.assign("192.0.2.1");
+    cluster
+}
+
+fn rule(cluster: &Cluster) -> &Rule {
+    &cluster.table().routes.iter().find(|(id, _)| id.contains("/a/r")).unwrap().1.rules[0]
+}
+
+#[test]
+fn basic_authentication_follows_its_secret() {
+    let mut cluster = with_route(&format!("{{filters: [{BASIC}]}}"));
+    assert_eq!(rule(&cluster).status, 503);
+    cluster.secret("a/users", "", [("auth", "#old:{PLAIN}x\nann:{PLAIN}y:comment\nbob:unknown\n".to_owned())]);
+    let policy = rule(&cluster).policy.clone().unwrap();
+    assert_eq!(policy.denied_sources, [UNAUTHENTICATED]);
+    assert_eq!(json!(policy.basic_auth.unwrap().users), json!({"ann": "{PLAIN}y"}));
+    assert_eq!((rule(&cluster).status, policy.limits.unwrap().requests_per_second), (0, 5));
+    assert_eq!(cluster.route_condition("a/r", "ResolvedRefs"), "False/InvalidAuthentication");
+    cluster.delete(Kind::Secret, "a/users");
+    assert_eq!(rule(&cluster).status, 503);
+}
+
+#[test]
+fn invalid_rule_with_authentication_closes_its_route() {
+    assert_eq!(rule(&with_route(&format!("{{}}, {{retry: {{}}, filters: [{BASIC}]}}"))).status, 500);
+}
+
+#[test]
+fn external_filter_requires_a_grant_for_another_namespace() {
+    for (namespace, is_served) in [("a", true), ("b", false)] {
+        let server = json!({"protocol": "HTTP", "backendRef": {"namespace": namespace, "name": "web", "port": 80}});
+        let cluster = with_route(&json!({"filters": [{"type": "ExternalAuth", "externalAuth": server}]}).to_string());
+        let external = rule(&cluster).policy.clone().unwrap().external_auth.unwrap();
+        assert_eq!(cluster.table().backends.contains_key(&external.backend), is_served);
+    }
+}
+
+#[test]
+fn authentication_url_cannot_name_an_address() {
+    for host in ["192.0.2.1", "[2001:db8::1]", "localhost", "$http_x_server", "web.a.svc:80@x.test", "none.a.svc"] {
+        assert_eq!(rule(&with_auth_url(&format!("http://{host}/check"))).status, 503, "{host}");
+    }
+    assert_eq!(rule(&with_auth_url("https://$host/oauth2/auth")).status, 0);
+}
+
+#[test]
+fn service_that_pods_might_not_reach_requires_a_grant() {
+    let slice = "metadata: {labels: {kubernetes.io/service-name: web}}, \
+        ports: [{name: http, port: 80}], endpoints: [{addresses: [192.0.2.7]}]";
+    let grant = "spec: {from: [{group: networking.k8s.io, kind: Ingress, namespace: a}], to: [{kind: Service}]}";
+    for (kind, name, fields, status) in [
+        (Kind::NetworkPolicy, "b/p", "spec: {policyTypes: [Ingress], podSelector: {matchLabels: {app: db}}}", 0),
+        (Kind::NetworkPolicy, "b/p", "spec: {policyTypes: [Ingress]}", 503),
+        (Kind::NetworkPolicy, "a/p", "spec: {policyTypes: [Egress]}", 503),
+        (Kind::EndpointSlice, "b/manual", slice, 503),
+        (Kind::Service, "b/web", "spec: {selector: null}", 503),
+    ] {
+        let mut cluster = with_auth_url("http://web.b.svc.cluster.local/check");
+        cluster.apply(kind, name, fields);
+        assert_eq!(rule(&cluster).status, status, "{fields}");
+        cluster.apply(Kind::ReferenceGrant, "b/grant", grant);
+        assert_eq!(rule(&cluster).status, 0, "{fields}");
+        cluster.apply(Kind::Service, "b/web", "spec: {type: ExternalName}");
+        assert_eq!(rule(&cluster).status, 503, "{fields}");
+    }
+}

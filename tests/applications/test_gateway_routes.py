@@ -1,5 +1,6 @@
 """Ingresses, host name ownership, and the built-in Gateway API CRDs."""
 
+import base64
 import http.client
 import json
 from contextlib import closing
@@ -94,6 +95,26 @@ def test_ingresses_are_served_with_their_annotations(cluster: Cluster, ns: Names
     eventually(lambda: "proxy-buffering is ignored" in ns.stay("get", "events").out)
     eventually(lambda: "auth-type cannot be ignored" in ns.stay("get", "events").out)
     assert "gateway-" not in ns.stay("history").out
+
+
+def test_logins_protect_ingresses_and_routes(cluster: Cluster, ns: Namespace) -> None:
+    def statuses(name: str, password: str) -> list[int]:
+        logins = [base64.b64encode(f"user:{text}".encode()).decode() for text in ("wrong", password)]
+        return [fetch(cluster, f"{name}.{ns.name}.test", Authorization=f"Basic {login}")[0] for login in logins]
+
+    ns.stay("create", "secret", "generic", "users", "--from-literal=auth=user:$apr1$saltsalt$GnyJTOzCngxCpTPh9YCE6/")
+    basic = ingress("basic", f"basic.{ns.name}.test", "/", {"auth-type": "basic", "auth-secret": "users"})
+    echo = {"name": "echo", "port": 80}
+    external = {"type": "ExternalAuth", "externalAuth": {"protocol": "HTTP", "backendRef": echo}}
+    rule = {"backendRefs": [echo], "filters": [external]}
+    route = resource("HTTPRoute", {"parentRefs": SHARED, "hostnames": [f"route.{ns.name}.test"], "rules": [rule]}, "echo")
+    ns.apply(f"{BACKEND}---\n{yaml.safe_dump_all([basic, route])}")
+    eventually(lambda: statuses("basic", "example") == [401, 200])
+    expose = ("expose", "service/echo", f"--host=route.{ns.name}.test", "--basic-auth=user", "--wait=false")
+    # The first attempt can conflict with a status update.
+    eventually(lambda: ns.stay(*expose, "--password-stdin", stdin="chosen\n"))
+    assert "secret/echo-basic-auth unchanged" in ns.stay(*expose).out
+    eventually(lambda: statuses("route", "chosen") == [401, 200])
 
 
 def test_isolated_pod_is_served_only_if_a_policy_admits_the_gateway(cluster: Cluster, ns: Namespace) -> None:

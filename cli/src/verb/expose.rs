@@ -1,6 +1,7 @@
 //! `stay expose`: creates a Service for a workload, a pod or another Service.
 
 mod image_ports;
+mod login;
 mod route;
 mod wait;
 
@@ -38,6 +39,12 @@ pub struct Expose {
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = route::host_name)]
     #[arg(conflicts_with_all = ["protocol", "selector", "labels", "kind", "cluster_ip", "external_ip", "load_balancer_ip", "session_affinity"])]
     pub host: Vec<String>,
+    /// With --host, require visitors to log in as this user; a password is generated and printed once
+    #[arg(long, requires = "host", value_name = "USER", value_parser = login::user_name)]
+    pub basic_auth: Option<String>,
+    /// With --basic-auth, read the password from standard input
+    #[arg(long, requires = "basic_auth")]
+    pub password_stdin: bool,
     /// With --host, wait for the gateway, the certificate and a ready pod
     #[arg(long, requires = "host", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
     pub wait: bool,

@@ -5,7 +5,7 @@ use objects::gateway;
 use proto::forestay::api::v1::patch_request::Type;
 use serde_json::{Value, json};
 
-use super::{Expose, wait};
+use super::{Expose, login, wait};
 use crate::{
     flags::DryRun,
     manifest::Manifest,
@@ -39,7 +39,7 @@ impl Expose {
         let (service, is_new) = self.backend(object, session).await?;
         let port = self.http_port(&service.value, &object.value()?)?;
         let (namespace, name) = (service.namespace.clone(), self.name.clone().unwrap_or_else(|| service.name.clone()));
-        let value = json!({
+        let mut value = json!({
             "apiVersion": gateway::API_VERSION,
             "kind": "HTTPRoute",
             "metadata": {"name": name, "namespace": namespace, "annotations": {gateway::HTTPS_REDIRECT_ANNOTATION: "true"}},
@@ -49,17 +49,24 @@ impl Expose {
                 "rules": [{"backendRefs": [{"name": service.name, "port": port}]}],
             },
         });
+        let has_login = self.basic_auth.is_some();
+        if has_login {
+            value["spec"]["rules"][0]["filters"] = json!([login::filter(&name)]);
+        }
         let route = Manifest { source: String::new(), info, value, namespace, name };
         let dry_run = self.flags.write_flags.dry_run;
+        // A route that will be rejected must not leave a Service or a Secret behind.
+        if (is_new || has_login) && dry_run == DryRun::None {
+            self.write_route(&route, DryRun::Server, session).await?;
+        }
+        if let Some(user) = &self.basic_auth {
+            Box::pin(self.write_login(user, &route, session, streams)).await?;
+        }
         if is_new {
-            // A route that will be rejected must not leave a Service behind.
-            if dry_run == DryRun::None {
-                self.write_route(&route, DryRun::Server, session).await?;
-            }
-            self.flags.print(&self.flags.create(session, &service).await?, "exposed", true, streams)?;
+            self.flags.print(&self.flags.create(session, &service).await?, "exposed", !has_login, streams)?;
         }
         let (written, operation) = self.write_route(&route, dry_run, session).await?;
-        self.flags.print(&written, operation, !is_new, streams)?;
+        self.flags.print(&written, operation, !is_new && !has_login, streams)?;
         if dry_run != DryRun::None || !self.wait {
             return Ok(());
         }
@@ -142,7 +149,7 @@ impl Expose {
     }
 }
 
-async fn existing(manifest: &Manifest, session: &Session) -> anyhow::Result<Option<ResourceObject>> {
+pub(super) async fn existing(manifest: &Manifest, session: &Session) -> anyhow::Result<Option<ResourceObject>> {
     match session.get(manifest.target()).await {
         Ok(object) => Ok(Some(ResourceObject { info: manifest.info, object })),
         Err(error) if is_not_found(&error) => Ok(None),
@@ -157,7 +164,7 @@ fn selects(service: &Value, exposed: &Value) -> bool {
     selector.is_some_and(|selector| selector.iter().all(|(key, value)| labels[key] == *value))
 }
 
-/// The merge patch that adds the wanted host names to an existing route, if any are missing.
+/// The merge patch that adds the wanted host names and login to an existing route, if any are missing.
 fn added_hosts(found: &Value, wanted: &Value) -> anyhow::Result<Option<Value>> {
     let fields =
         ["parentRefs/0/name", "parentRefs/0/namespace", "rules/0/backendRefs/0/name", "rules/0/backendRefs/0/port"];
@@ -177,7 +184,10 @@ fn added_hosts(found: &Value, wanted: &Value) -> anyhow::Result<Option<Value>> {
         }
     }
     let version = &found["metadata"]["resourceVersion"];
-    Ok((hosts.len() > count).then(|| json!({"metadata": {"resourceVersion": version}, "spec": {"hostnames": hosts}})))
+    let rules = login::protected_rules(found, wanted)?;
+    let is_changed = hosts.len() > count || rules != found["spec"]["rules"];
+    Ok(is_changed
+        .then(|| json!({"metadata": {"resourceVersion": version}, "spec": {"hostnames": hosts, "rules": rules}})))
 }
 
 #[cfg(test)]

@@ -22,8 +22,6 @@ use super::{
 };
 use crate::{docker, flags::Connection, session::Session};
 
-/// The annotation that the gateway reads from its GatewayClass.
-const EXTERNAL_PORTS: &str = "forestay.dev/external-ports";
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -61,7 +59,7 @@ impl Startup<'_> {
         }
         let ports = [HTTP_PORT, HTTPS_PORT]
             .map(|port| format!("{}:{port}", self.cluster.published(port).next().unwrap_or(port)));
-        let annotation = format!("{EXTERNAL_PORTS}={}", ports.join(","));
+        let annotation = format!("{}={}", gateway::EXTERNAL_PORTS_ANNOTATION, ports.join(","));
         self.exec(first, &["stay", "annotate", "--overwrite", "gatewayclass", gateway::CLASS, &annotation])
             .await
             .map(drop)

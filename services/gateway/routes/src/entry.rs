@@ -7,7 +7,7 @@ use std::{
 
 use gateway_table::{Message, managed};
 use objects::{
-    gateway::{CONTROLLER, HOSTS_ANNOTATION, REPORT_ANNOTATION, SHARED_NAMESPACE},
+    gateway::{CONTROLLER, EXTERNAL_PORTS_ANNOTATION, HOSTS_ANNOTATION, REPORT_ANNOTATION, SHARED_NAMESPACE},
     label,
     meta::controller_of,
 };
@@ -39,7 +39,6 @@ use crate::{
 pub const OWNERS_PREFIX: &str = "forestay-gateway-hosts-";
 pub const ACCESS_LOG: &str = "forestay.dev/access-log";
 pub const TRUSTED_PROXIES: &str = "forestay.dev/trusted-proxies";
-const EXTERNAL_PORTS: &str = "forestay.dev/external-ports";
 
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
@@ -152,7 +151,7 @@ impl Entry {
                     has_parameters: class.parameters_ref.is_some(),
                     external_ports: meta
                         .annotations
-                        .get(EXTERNAL_PORTS)
+                        .get(EXTERNAL_PORTS_ANNOTATION)
                         .into_iter()
                         .flat_map(|pairs| pairs.split(','))
                         .filter_map(port_pair)

@@ -30,6 +30,8 @@ pub const HTTPS_REDIRECT_ANNOTATION: &str = "forestay.dev/https-redirect";
 pub const POLICIES_ANNOTATION: &str = "forestay.dev/enforce-network-policies";
 /// NetworkPolicies see the gateway as a pod with this label in [`SHARED_NAMESPACE`].
 pub const POD_LABEL: (&str, &str) = ("app.kubernetes.io/name", "forestay-gateway");
+/// On the built-in GatewayClass: comma-separated `EXTERNAL:LISTENER` pairs of forwarded ports.
+pub const EXTERNAL_PORTS_ANNOTATION: &str = "forestay.dev/external-ports";
 /// On a Namespace: comma-separated host names that are reserved for it on the shared Gateway.
 pub const HOSTS_ANNOTATION: &str = "forestay.dev/gateway-hosts";
 

@@ -21,7 +21,7 @@ use instant_acme::{
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
-use crate::{error::Error, plan::DAY, secrets};
+use crate::{error::Error, plan::DAY, renewal, secrets};
 
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,6 +61,18 @@ impl Transport {
         options.directory.parse::<http::Uri>().map_err(instant_acme::Error::from)?;
         Ok(Self { client: http_client::Client::new(http_client::Options::new(trust))?, retry_after })
     }
+
+    /// Returns an unauthenticated resource, and its `Retry-After` in seconds.
+    pub async fn get_json(&self, url: &str) -> Result<(serde_json::Value, Option<i64>), Error> {
+        let request = Request::get(url).header(http::header::USER_AGENT, "forestay").body(Bytes::new());
+        let request = request.map_err(|_| Error::Protocol("has an invalid URL"))?;
+        let response = http_client::within(REQUEST_TIMEOUT, self.client.fetch(request, RESPONSE_BYTES_MAX)).await?;
+        if !response.status().is_success() {
+            return Err(Error::Protocol("responded with an error status"));
+        }
+        let delay = http_client::retry_after(response.headers()).and_then(|delay| i64::try_from(delay.as_secs()).ok());
+        Ok((serde_json::from_slice(response.body()).map_err(instant_acme::Error::from)?, delay))
+    }
 }
 
 impl HttpClient for Transport {
@@ -86,7 +98,12 @@ impl HttpClient for Transport {
 }
 
 /// Places an order with the stored account, which is registered first if necessary.
-pub async fn place_order(client: &Client, options: &Options, transport: Transport, host: &str) -> Result<Order, Error> {
+pub async fn place_order(
+    client: &Client,
+    options: &Options,
+    transport: Transport,
+    record: &Record,
+) -> Result<Order, Error> {
     let name = format!("acme-account-{}", secret_name(&options.directory));
     let mut secret = secrets::load(client, &name).await?;
     let contact = options.email.as_ref().filter(|email| !email.is_empty()).map(|email| format!("mailto:{email}"));
@@ -117,7 +134,12 @@ pub async fn place_order(client: &Client, options: &Options, transport: Transpor
         secret =
             secrets::store(client, secret, vec![("credentials", credentials), ("contact", contacts.concat())]).await?;
     }
-    let order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await;
+    let names = [Identifier::Dns(record.host.clone())];
+    let mut request = NewOrder::new(&names);
+    if let Some(replaced) = renewal::replaced(record) {
+        request = request.replaces(replaced);
+    }
+    let order = account.new_order(&request).await;
     if matches!(&order, Err(instant_acme::Error::Api(problem)) if problem.r#type.as_deref() == Some(UNKNOWN_ACCOUNT)) {
         // The next attempt registers again.
         secrets::store(client, secret, Vec::new()).await?;

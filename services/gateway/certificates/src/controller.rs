@@ -243,7 +243,7 @@ mod tests {
             let (client, api) = client_testing::FakeApi::start().await;
             let (mut wanted, shutdown) = (Wanted::default(), Shutdown::new());
             for host in (0..size).map(|number| format!("h{number}.example.com")) {
-                let expires = if host == "h1.example.com" { "9000" } else { "90000" };
+                let expires = if host == "h1.example.com" { "12000" } else { "120000" };
                 let data = [("host", host.as_str()), ("tls.crt", "chain"), ("tls.key", "key"), ("expires", expires)];
                 let data = data.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec())).into();
                 api.put(&Secret {

@@ -27,7 +27,7 @@ use crate::{
     error::Error,
     local_ca,
     plan::{self, Step},
-    secrets,
+    renewal, secrets,
 };
 
 const CONCURRENCY: usize = 4;
@@ -62,7 +62,7 @@ impl Issuer {
 
     /// Does nothing if the host's record is no longer `planned`.
     pub async fn execute(&self, host: &str, planned: Record, step: Step) -> Result<(), Error> {
-        let queue = if step == Step::Order { &self.orders } else { &self.writes };
+        let queue = if matches!(step, Step::Order | Step::CheckRenewal) { &self.orders } else { &self.writes };
         let _permit = queue.acquire().await;
         let secret = secrets::load(&self.client, &secret_name(host)).await?;
         let is_wanted = self.wanted.borrow().as_ref().is_some_and(|wanted| wanted.hosts.contains_key(host));
@@ -74,6 +74,7 @@ impl Issuer {
             Step::WaitUntil(_) => Ok(()),
             Step::Report(error) => self.store(secret, Record { error: error.to_owned(), ..record }).await,
             Step::Order => self.order(secret, record).await,
+            Step::CheckRenewal => Box::pin(self.check_renewal(secret, record)).await,
             Step::Delete => {
                 self.client.delete::<Secret>(NAMESPACE, &secret_name(host), DeleteOptions::default()).await?;
                 Ok(())
@@ -110,6 +111,18 @@ impl Issuer {
         }
     }
 
+    async fn check_renewal(&self, secret: Secret, record: Record) -> Result<(), Error> {
+        let checked = match Transport::new(&self.options, Arc::default()).await {
+            Ok(transport) => renewal::check(&transport, &record).await,
+            Err(error) => Err(error),
+        };
+        let (suggested_renewal, delay) = checked.unwrap_or_else(|error| {
+            warn!(host = record.host, %error, "cannot get renewal information; the renewal time is unchanged");
+            (record.suggested_renewal, renewal::CHECK_INTERVAL)
+        });
+        self.store(secret, Record { suggested_renewal, next_check: now() + delay, ..record }).await
+    }
+
     async fn order(&self, secret: Secret, mut record: Record) -> Result<(), Error> {
         // The attempt is stored first, so that a crash loop backs off too.
         let directory = &self.options.directory;
@@ -143,7 +156,7 @@ impl Issuer {
     async fn obtain(&self, record: &Record, retry_after: Arc<AtomicI64>) -> Result<Record, Error> {
         let transport = Transport::new(&self.options, retry_after).await?;
         let account = self.account.lock().await;
-        let mut order = acme::place_order(&self.client, &self.options, transport, &record.host).await?;
+        let mut order = acme::place_order(&self.client, &self.options, transport, record).await?;
         drop(account);
         acme::authorize(&mut order, |key_authorization| self.publish(Record { key_authorization, ..record.clone() }))
             .await?;

@@ -10,6 +10,7 @@ mod error;
 mod issuer;
 mod local_ca;
 mod plan;
+mod renewal;
 mod secrets;
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,8 @@ use gateway_table::managed::{LOCAL_ISSUER, Record};
 pub const MINUTE: i64 = 60;
 pub const HOUR: i64 = 60 * MINUTE;
 pub const DAY: i64 = 24 * HOUR;
+/// Let's Encrypt recommends renewing shorter certificates after half of their lifetime.
+const SHORT_LIFETIME: i64 = 10 * DAY;
 
 /// Domains that do not exist in the public DNS. An existing local CA is constrained to this list.
 pub const PRIVATE_DOMAINS: &[&str] = &[
@@ -50,6 +52,8 @@ pub enum Step {
     WaitUntil(i64),
     SignLocally,
     Order,
+    /// Asks the CA when to renew.
+    CheckRenewal,
     Report(&'static str),
     Delete,
 }
@@ -61,8 +65,7 @@ pub fn is_private(host: &str) -> bool {
 }
 
 pub fn plan(snapshot: &Snapshot<'_>, host: &str, record: &Record) -> Step {
-    // The minimum keeps a wrong clock from causing a loop of orders.
-    let renewal = record.issued + ((record.expires - record.issued) / 3 * 2).max(HOUR);
+    let renewal = renewal_time(record);
     let is_fresh = !record.chain_pem.is_empty() && !record.key_pem.is_empty() && snapshot.now < renewal;
     if is_private(host) {
         let is_current = snapshot.local_ca.is_some_and(|ca| record.chain_pem.ends_with(ca));
@@ -73,7 +76,14 @@ pub fn plan(snapshot: &Snapshot<'_>, host: &str, record: &Record) -> Step {
         _ if host.starts_with('*') => report(record, WILDCARD),
         _ if !host.contains('.') || host.parse::<std::net::IpAddr>().is_ok() => report(record, NO_DOMAIN),
         directory if is_fresh && directory.is_none_or(|directory| directory == record.issuer) => {
-            if record.error.is_empty() { Step::WaitUntil(renewal) } else { Step::Report("") }
+            let check = directory.map_or(i64::MAX, |_| record.next_check.max(record.issued + HOUR));
+            if !record.error.is_empty() {
+                Step::Report("")
+            } else if snapshot.now < check {
+                Step::WaitUntil(renewal.min(check))
+            } else {
+                Step::CheckRenewal
+            }
         }
         None => report(record, TERMS_REQUIRED),
         Some(directory) if directory == record.attempted_issuer && snapshot.now < record.next_attempt => {
@@ -82,6 +92,15 @@ pub fn plan(snapshot: &Snapshot<'_>, host: &str, record: &Record) -> Step {
         Some(_) if snapshot.has_address => Step::Order,
         Some(_) => report(record, ""),
     }
+}
+
+/// The CA's suggestion can only advance the renewal.
+fn renewal_time(record: &Record) -> i64 {
+    let lifetime = record.expires - record.issued;
+    let regular = record.issued + if lifetime < SHORT_LIFETIME { lifetime / 2 } else { lifetime / 3 * 2 };
+    let time = if record.suggested_renewal > 0 { regular.min(record.suggested_renewal) } else { regular };
+    // The minimum keeps a wrong clock from causing a loop of orders.
+    time.max(record.issued + HOUR)
 }
 
 /// A public certificate and its backoff outlast the route, so that recreating the route costs no order.
@@ -143,6 +162,7 @@ mod tests {
             key_pem: "key".into(),
             issuer: "acme".into(),
             expires: 90 * DAY,
+            next_check: 90 * DAY,
             ..Record::default()
         }
     }
@@ -152,6 +172,21 @@ mod tests {
         assert_eq!(plan(&on_day(59), HOST, &issued()), Step::WaitUntil(60 * DAY));
         assert_eq!(plan(&on_day(60), HOST, &issued()), Step::Order);
         assert_eq!(plan(&Snapshot { directory: Some("other"), ..on_day(1) }, HOST, &issued()), Step::Order);
+    }
+
+    #[test]
+    fn short_certificate_is_renewed_after_half_of_its_lifetime() {
+        assert_eq!(plan(&on_day(1), HOST, &Record { expires: 6 * DAY, ..issued() }), Step::WaitUntil(3 * DAY));
+    }
+
+    #[test]
+    fn ca_can_advance_but_not_delay_the_renewal() {
+        let unchecked = Record { next_check: 0, ..issued() };
+        assert_eq!(plan(&on_day(1), HOST, &unchecked), Step::CheckRenewal);
+        assert_eq!(plan(&Snapshot { directory: None, ..on_day(1) }, HOST, &unchecked), Step::WaitUntil(60 * DAY));
+        for (day, step) in [(1, Step::Order), (80, Step::WaitUntil(60 * DAY))] {
+            assert_eq!(plan(&on_day(2), HOST, &Record { suggested_renewal: day * DAY, ..issued() }), step);
+        }
     }
 
     #[test]

@@ -141,6 +141,41 @@ async fn retry_after_is_respected_by_the_next_leader() {
     assert!(record(&api, HOST) == failed && server.accept().is_err());
 }
 
+#[tokio::test]
+async fn past_renewal_window_starts_an_order() {
+    let ((client, api), (server, address, options)) = (FakeApi::start().await, mock_server(true));
+    let mut parameters = rcgen::CertificateParams::new([HOST.to_owned()]).unwrap();
+    parameters.use_authority_key_identifier_extension = true;
+    parameters.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![1, 2, 3]);
+    parameters.serial_number = Some(rcgen::SerialNumber::from_slice(&[0x80, 0]));
+    let current = Record {
+        host: HOST.into(),
+        chain_pem: parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem(),
+        key_pem: "key".into(),
+        issuer: options.directory.clone(),
+        issued: now() - DAY,
+        expires: now() + 89 * DAY,
+        ..Record::default()
+    };
+    let secret = secrets::load(&client, &secret_name(HOST)).await.unwrap();
+    secrets::store(&client, secret, current.into_data().collect()).await.unwrap();
+    let _leader = Leader::start(&api, &options, address, &[HOST]);
+    let server = tokio::net::TcpListener::from_std(server).unwrap();
+    let directory = serde_json::json!({"renewalInfo": format!("http://{address}/ari")});
+    let window =
+        serde_json::json!({"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}});
+    for (start, body) in [("GET /dir ", directory), ("GET /ari/AQID.AIAA ", window)] {
+        let ((mut stream, _), mut head) = (server.accept().await.unwrap(), String::new());
+        while !head.ends_with("\r\n\r\n") {
+            head.push(stream.read_u8().await.unwrap().into());
+        }
+        assert!(head.starts_with(start), "{head}");
+        stream.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").as_bytes()).await.unwrap();
+    }
+    let ordered = record_when(&api, HOST, |record| record.attempts == 1).await;
+    assert_eq!(crate::renewal::replaced(&ordered).unwrap().to_string(), "AQID.AIAA");
+}
+
 /// Starts Pebble with a DNS server that resolves every name to 127.0.0.1.
 async fn start_pebble(directory: &TempDir, http_port: u16) -> (Options, [Child; 2]) {
     let ports = test_ports::claim();

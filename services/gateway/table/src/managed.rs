@@ -74,6 +74,10 @@ pub struct Record {
     pub issuer: String,
     pub issued: i64,
     pub expires: i64,
+    /// When the CA suggests renewing the certificate.
+    pub suggested_renewal: i64,
+    /// When to ask the CA for its suggestion again.
+    pub next_check: i64,
     /// Why the certificate was not issued or renewed. An earlier one may still be valid.
     pub error: String,
     /// Consecutive orders that were started without success.
@@ -97,6 +101,8 @@ impl Record {
             issuer: text("issuer"),
             issued: number("issued"),
             expires: number("expires"),
+            suggested_renewal: number("suggested-renewal"),
+            next_check: number("next-check"),
             error: text("error"),
             attempts: number("attempts"),
             next_attempt: number("next-attempt"),
@@ -115,6 +121,8 @@ impl Record {
             ("issuer", self.issuer),
             ("issued", number(self.issued)),
             ("expires", number(self.expires)),
+            ("suggested-renewal", number(self.suggested_renewal)),
+            ("next-check", number(self.next_check)),
             ("error", self.error),
             ("attempts", number(self.attempts)),
             ("next-attempt", number(self.next_attempt)),

@@ -181,7 +181,8 @@ impl Monitor {
                 Ok(listeners) => {
                     let addresses: Vec<IpAddr> =
                         own_addresses().into_iter().filter(|it| !is_of_each_node(*it)).collect();
-                    holders = self.find_holders(ports, &listeners, &addresses).await;
+                    let published = self.published(&addresses);
+                    holders = self.find_holders(ports, &listeners, &published).await;
                     for service in services {
                         let key = ServiceKey {
                             namespace: service.meta().namespace.clone(),
@@ -203,6 +204,16 @@ impl Monitor {
         let named =
             holders.into_iter().map(|((protocol, port), holder)| (format!("{port}/{}", protocol.name()), holder));
         publish(&self.report, named.chain(limits).collect());
+    }
+
+    /// The addresses in the Node's status, or all if it has none of them. A host program on any other address, such as
+    /// that of a VPN, takes its port only on that address.
+    fn published(&self, addresses: &[IpAddr]) -> Vec<IpAddr> {
+        let node = self.reflector.cache::<Node>().get("", &self.node_name).unwrap_or_default();
+        let listed = node.status.iter().flat_map(|status| &status.addresses);
+        let published: Vec<IpAddr> =
+            listed.filter_map(|it| it.address.parse::<IpAddr>().ok()).filter(|it| addresses.contains(it)).collect();
+        if published.is_empty() { addresses.to_vec() } else { published }
     }
 
     async fn find_holders(
@@ -257,10 +268,9 @@ impl Monitor {
         let mut frontends = BTreeSet::new();
         for (protocol, port) in granted {
             if holders.get(&(protocol, port)).is_some_and(String::is_empty) {
-                let loopback =
-                    loopback.filter(|address| listener_on(listeners, (protocol, port), &[*address]).is_none());
                 let all = addresses.iter().copied().chain(loopback);
-                frontends.extend(all.map(|address| Frontend { address: Some(address), protocol, port }));
+                let free = all.filter(|address| listener_on(listeners, (protocol, port), &[*address]).is_none());
+                frontends.extend(free.map(|address| Frontend { address: Some(address), protocol, port }));
             }
         }
         frontends

@@ -21,6 +21,7 @@ const FAMILIES: &[(&str, &str, &str)] = &[
     ("evictions_total", "counter", "Connections closed because of memory pressure."),
     ("retries_total", "counter", "Backend request retries."),
     ("tls_handshake_failures_total", "counter", "Failed TLS handshakes with clients."),
+    ("certificate_expiry_timestamp_seconds", "gauge", "Unix time at which a certificate expires."),
     ("access_log_dropped_total", "counter", "Access log entries that could not be written."),
 ];
 const BUCKETS_SECONDS: [f64; 11] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, f64::INFINITY];

@@ -271,6 +271,9 @@ impl Server {
         for (namespace, bytes) in self.shared.budget.used_by_namespace() {
             samples.add("namespace_reserved_bytes", &format!(",namespace=\"{}\"", escape(&namespace)), bytes);
         }
+        for (name, expiry) in self.compiler.lock().certificate_expiries() {
+            samples.add("certificate_expiry_timestamp_seconds", &format!(",certificate=\"{}\"", escape(name)), expiry);
+        }
         samples.add("access_log_dropped_total", "", self.shared.log.dropped.get());
         samples.text
     }

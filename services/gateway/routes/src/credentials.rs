@@ -5,8 +5,10 @@ use std::sync::OnceLock;
 use gateway_table::KeyPair;
 use rustls::{
     RootCertStore,
+    client::verify_server_name,
     crypto::ring::default_provider,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+    server::ParsedCertificate,
     sign::CertifiedKey,
 };
 
@@ -55,6 +57,13 @@ impl Credentials {
         });
         has_ca.then_some(self.ca_pem.as_slice())
     }
+}
+
+/// Whether the certificate lists `host`, which may be a wildcard.
+pub fn is_valid_for(pair: &KeyPair, host: &str) -> bool {
+    let Ok(leaf) = CertificateDer::from_pem_slice(&pair.chain_pem) else { return false };
+    let Ok(name) = ServerName::try_from(host.replace('*', "x")) else { return false };
+    ParsedCertificate::try_from(&leaf).is_ok_and(|leaf| verify_server_name(&leaf, &name).is_ok())
 }
 
 fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {

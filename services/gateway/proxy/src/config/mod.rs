@@ -97,6 +97,11 @@ impl Compiler {
         true
     }
 
+    /// The name of each certificate, and its expiry in Unix seconds.
+    pub fn certificate_expiries(&self) -> impl Iterator<Item = (&String, i64)> {
+        self.certificates.iter().filter_map(|(name, certificate)| Some((name, certificate.expiry()?)))
+    }
+
     fn update_listeners(&mut self, listeners: BTreeMap<String, table::Listener>) {
         let mut old = std::mem::take(&mut self.listeners);
         for (name, source) in listeners {

@@ -67,6 +67,12 @@ impl Certificate {
             listeners: source.listeners,
         })
     }
+
+    /// Unix seconds.
+    pub fn expiry(&self) -> Option<i64> {
+        let (_, leaf) = x509_parser::parse_x509_certificate(self.key.cert.first()?).ok()?;
+        Some(leaf.validity().not_after.timestamp())
+    }
 }
 
 fn certified_key(pair: &table::KeyPair) -> Result<Arc<CertifiedKey>, Invalid> {

@@ -142,6 +142,7 @@ impl<'a> Ingresses<'a> {
                 report.addresses.clear();
                 report.hosts.clear();
             }
+            report.warnings.extend(shared.missing_secret(&report.hosts));
             report.errors.truncate(ERRORS_MAX);
             desired.insert(key.clone(), Desired::Ingress(report));
         }

@@ -161,6 +161,7 @@ impl<'a> Candidate<'a> {
             .filter(|host| attachments.iter().flat_map(|attachment| &attachment.hostnames).any(|name| name == *host));
         report.hosts =
             served.map(|host| shared.secure(host, &self.key.namespace, attachments, &mut gateway.table)).collect();
+        report.warnings.extend(shared.missing_secret(&report.hosts));
         let listeners = attachments.iter().filter_map(|attachment| gateway.table.listeners.get(&attachment.listener));
         let port = |protocol| {
             listeners

@@ -20,6 +20,7 @@ use super::{
     references::Resolver,
 };
 use crate::{
+    credentials::is_valid_for,
     desired::{Desired, truncated},
     entry::Content,
     key::{Key, Kind},
@@ -114,7 +115,9 @@ impl<'a> Shared<'a> {
         if !attachments.iter().any(needs_certificate) {
             return report;
         }
-        if let Some(&Some(secret)) = self.hosts.get(host) {
+        if let Some(&Some(secret)) = self.hosts.get(host)
+            && self.resolver.get(secret).is_some()
+        {
             report.issuer = truncated(format!("secret/{}", secret.name));
             match self.resolver.key_pair(secret, INVALID) {
                 Ok(_) if self.excess_secrets.contains(secret) => {
@@ -123,11 +126,14 @@ impl<'a> Shared<'a> {
                 }
                 Ok((pair, expiry)) => {
                     report.expires = time::format(expiry);
+                    if !is_valid_for(pair, host) {
+                        report.error = format!("{secret} does not list {host} in its subject alternative names");
+                    }
                     self.present(host, certificate_id(secret), || pair.clone(), table);
                 }
                 Err(problem) => {
                     report.error = format!(
-                        "{}; provide it, or remove the reference to get an automatic certificate",
+                        "{}; correct it, or remove the reference to get an automatic certificate",
                         problem.message
                     )
                 }
@@ -146,6 +152,14 @@ impl<'a> Shared<'a> {
             (true, false) => CertificateState::Failed,
         };
         report
+    }
+
+    /// The warning for the first of `hosts` that uses an automatic certificate because its Secret is absent.
+    pub fn missing_secret(&self, hosts: &[HostReport]) -> Option<String> {
+        let managed = hosts.iter().filter(|host| host.certificate != CertificateState::Unmanaged);
+        let mut secrets = managed.filter_map(|host| self.hosts.get(host.name.as_str()).copied().flatten());
+        let secret = secrets.find(|secret| self.resolver.get(secret).is_none())?;
+        Some(truncated(format!("{secret} does not exist, so an automatic certificate is used until it is created")))
     }
 
     fn present_automatic(&mut self, record: &'a Record, report: &mut HostReport, table: &mut Table) {

@@ -201,7 +201,11 @@ fn tls_section_selects_the_secret_and_redirects() {
     let mut cluster = served("/", "");
     assert_eq!((cluster.compiled.certificates.hosts.len(), &cluster.rules("a/i")[0].policy), (1, &None));
     cluster.apply(Kind::Ingress, "a/i", "spec: {tls: [{hosts: ['*.test'], secretName: tls}]}");
+    assert_eq!(cluster.compiled.certificates.hosts.len(), 1, "the Secret is absent");
+    cluster.certificate("a/tls", "other.test");
+    assert!(cluster.events[1].starts_with("CertificateFailed: Secret a/tls does not list shop.test"));
     cluster.certificate("a/tls", "shop.test");
+    assert_eq!(cluster.report(Kind::Ingress, "a/i").unwrap().hosts[0].error, "");
     cluster.ingress("a/solver", "/.well-known/acme-challenge/x", "");
     assert_eq!(cluster.rules("a/i")[0].policy.as_ref().unwrap().https_redirect_port, 443);
     assert_eq!((cluster.compiled.certificates.hosts.len(), &cluster.rules("a/solver")[0].policy), (0, &None));

@@ -84,7 +84,7 @@ fn secret_is_presented_only_for_the_hosts_of_its_namespace() {
     assert_eq!(cluster.table().certificates["Secret/b/tls/hosts"].hostnames, ["b.test"]);
     assert_eq!(cluster.compiled.certificates.hosts, [("shop.test".to_owned(), "a".to_owned())].into());
     cluster.apply(Kind::HttpRoute, "a/r", annotation);
-    assert!(cluster.report(Kind::HttpRoute, "a/r").unwrap().hosts[0].error.starts_with("Secret a/tls does not exist"));
+    assert!(cluster.report(Kind::HttpRoute, "a/r").unwrap().warnings[0].starts_with("Secret a/tls does not exist"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use objects::{
     annotation::{INGRESS_CLASS, IS_DEFAULT_INGRESS_CLASS},
+    gateway,
     label::SERVICE_NAME,
 };
 use proto::{
@@ -54,13 +55,38 @@ pub fn explain_part(
             );
         }
     }
+    let named = spec.ingress_class_name.as_ref().or_else(|| ingress.meta().annotations.get(INGRESS_CLASS));
     let balancer = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     if balancer.is_some_and(|balancer| !balancer.ingress.is_empty()) {
+        if let Some(cause) = of_stale_address(snapshot, &object, named, steps) {
+            return Some(cause);
+        }
         steps.ok(object, "has an address, and its Services are working");
         return None;
     }
-    let named = spec.ingress_class_name.as_ref().or_else(|| ingress.meta().annotations.get(INGRESS_CLASS));
     of_class(snapshot, &object, named.map(String::as_str), steps)
+}
+
+/// The Ingress has an address from another controller, but only the built-in gateway has an IngressClass.
+fn of_stale_address(
+    snapshot: &Snapshot,
+    object: &ObjectRef,
+    named: Option<&String>,
+    steps: &mut Steps,
+) -> Option<Cause> {
+    let classes = snapshot.list::<IngressClass>("")?;
+    let may_be_served = classes.iter().any(|class| {
+        named == Some(&class.meta().name)
+            || class.spec.as_ref().is_none_or(|spec| spec.controller != gateway::CONTROLLER)
+    });
+    if classes.is_empty() || may_be_served {
+        return None;
+    }
+    steps.problem(object.clone(), "has the address of a controller that has no IngressClass");
+    let patch = serde_json::json!({"spec": {"ingressClassName": gateway::CLASS}}).to_string();
+    let cause = Cause::new(format!("The gateway does not serve {object}, which has another controller's address."));
+    let adopt = command!("stay patch {} -p {}", argument(object), patch);
+    Some(cause.run("If that controller was removed, move the Ingress to the gateway", adopt))
 }
 
 /// Everything behind the Ingress works, and no controller has given it an address.

@@ -18,6 +18,7 @@ use crate::{
 pub const ENABLE_GATEWAY: &str = "forestay settings set gateway=true node-load-balancer=true";
 /// Host names of one object that are looked up in DNS.
 const LOOKUPS_MAX: usize = 16;
+const EXPIRY_WARNING_SECONDS: i64 = 14 * 24 * 3600;
 
 /// The part of a route or Ingress that one URL uses.
 pub struct Focus<'a> {
@@ -170,7 +171,8 @@ fn of_certificate(
     steps: &mut Steps,
 ) -> Option<Cause> {
     let HostReport { name, expires, error, next_attempt, .. } = host;
-    let is_expired = expires.parse::<jiff::Timestamp>().is_ok_and(|time| time.as_second() <= now);
+    let expires_by = |limit: i64| expires.parse::<jiff::Timestamp>().is_ok_and(|time| time.as_second() <= limit);
+    let (is_expired, is_supplied) = (expires_by(now), host.issuer.starts_with("secret/"));
     let finding = match host.certificate {
         CertificateState::Unmanaged => {
             steps.ok(object.clone(), format!("serves {}", url(report, host)));
@@ -182,9 +184,13 @@ fn of_certificate(
         }
         CertificateState::Ready if is_expired => format!("the certificate for {name} expired at {expires}"),
         CertificateState::Ready if error.is_empty() => {
+            if is_supplied && expires_by(now + EXPIRY_WARNING_SECONDS) {
+                steps.warn(format!("The certificate for {name} expires at {expires}; renew it in {}.", host.issuer));
+            }
             steps.ok(object.clone(), format!("serves {}, with a certificate valid until {expires}", url(report, host)));
             return None;
         }
+        CertificateState::Ready if is_supplied => format!("the certificate is not valid for {name}"),
         CertificateState::Ready => format!("the certificate for {name} expires at {expires} and has not been renewed"),
         CertificateState::Pending | CertificateState::Failed => format!("there is no certificate for {name}"),
     };
@@ -192,7 +198,7 @@ fn of_certificate(
     steps.evidence(error);
     let reason = if error.is_empty() { String::new() } else { format!(": {}", quoted(error)) };
     let cause = Cause::new(format!("{}{}{reason}.", finding[..1].to_uppercase(), &finding[1..]));
-    Some(match (host.issuer.starts_with("secret/"), next_attempt.is_empty()) {
+    Some(match (is_supplied, next_attempt.is_empty()) {
         (true, _) => cause.advise(format!("Store a valid certificate and key in {}", host.issuer)),
         (false, false) => cause.advise(format!(
             "Make sure that port 80 of {name} is reachable from the internet; the next attempt is at {next_attempt}"
@@ -217,6 +223,21 @@ mod tests {
         assert_eq!(is_normal("192.0.2.1", &["192.0.2.1", "2001:db8::1"], CertificateState::Ready), Some(false));
         assert_eq!(is_normal("10.0.0.1", &["192.0.2.1"], CertificateState::Ready), Some(true));
         assert_eq!(is_normal("10.0.0.1", &["192.0.2.1"], CertificateState::Failed), Some(false));
+    }
+
+    #[test]
+    fn supplied_certificate_gets_a_warning_before_it_expires() {
+        let host = HostReport {
+            certificate: CertificateState::Ready,
+            issuer: "secret/tls".into(),
+            expires: "1970-01-16T00:00:00Z".into(),
+            ..HostReport::default()
+        };
+        for (now, warnings) in [(0, 0), (24 * 3600, 1)] {
+            let mut steps = Steps::default();
+            assert!(of_certificate(now, &ObjectRef::default(), &Report::default(), &host, &mut steps).is_none());
+            assert_eq!(steps.into_diagnosis(ObjectRef::default(), None).warnings.len(), warnings);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Selects the Ingresses of this controller, and attaches them to the shared Gateway.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use gateway_table::{self as table, Attachment, PathKind, Protocol, Route, Rule, Target};
 use objects::gateway::{CertificateState, Report};
@@ -36,7 +36,7 @@ struct Selected<'a> {
 #[derive(Default)]
 pub struct Ingresses<'a> {
     selected: Vec<Selected<'a>>,
-    locations: HashSet<Location<'a>>,
+    locations: HashMap<Location<'a>, &'a Rule>,
     canaries: HashMap<Location<'a>, (&'a Key, &'a Canary, &'a [Target])>,
     /// By namespace and host.
     hosts: HashMap<(&'a str, &'a str), HostSettings<'a>>,
@@ -90,7 +90,7 @@ impl<'a> Ingresses<'a> {
                         self.canaries.entry(location).or_insert((key, canary, &path.rule.targets));
                     }
                     Some(_) => {}
-                    None => self.locations.extend([location]),
+                    None => self.locations.extend([(location, &path.rule)]),
                 }
                 settings.has_regex |= path.rule.matches.iter().any(|matched| matched.path_kind() == PathKind::Regex);
             }
@@ -236,7 +236,9 @@ impl<'a> Ingresses<'a> {
                 matched.priority = length.try_into().unwrap_or(i32::MAX);
             }
             match self.canaries.get(&(namespace, name, path.text.as_str())) {
-                Some((_, canary, targets)) if !rule.targets.is_empty() => rules.extend(canary.split(&rule, targets)),
+                Some((_, canary, targets)) if !rule.targets.is_empty() && canary.is_protected_by(&rule) => {
+                    rules.extend(canary.split(&rule, targets))
+                }
                 _ => rules.push(rule),
             }
         }
@@ -245,13 +247,18 @@ impl<'a> Ingresses<'a> {
 
     fn canary_problem(&self, key: &Key, location: Location<'_>) -> Option<String> {
         let (_, host, path) = location;
-        if !self.locations.contains(&location) {
+        let Some(main) = self.locations.get(&location) else {
             return Some(format!(
                 "the canary for {host}{path} requires another Ingress in this namespace with the same host and path"
             ));
+        };
+        let (winner, canary, _) = self.canaries.get(&location)?;
+        if *winner != key {
+            return Some(format!("{winner} is already the canary for {host}{path}"));
         }
-        let (winner, ..) = self.canaries.get(&location).filter(|(winner, ..)| *winner != key)?;
-        Some(format!("{winner} is already the canary for {host}{path}"))
+        (!canary.is_protected_by(main)).then(|| {
+            format!("the canary for {host}{path} has a restriction that its main Ingress lacks; give both the same")
+        })
     }
 }
 

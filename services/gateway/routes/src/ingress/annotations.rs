@@ -5,7 +5,10 @@ use std::net::IpAddr;
 use gateway_table::{Affinity, Cors, Filters, Header, PathKind, PathRewrite, Policy, Redirect};
 use ipnet::IpNet;
 
-use super::reader::{Reader, is_word, split};
+use super::{
+    access,
+    reader::{Reader, is_word, split},
+};
 use crate::{
     key::{Key, Kind},
     route::{Transport, is_token},
@@ -39,10 +42,10 @@ pub struct UpstreamTls {
     pub sends_name: bool,
 }
 
-pub fn behavior(reader: &mut Reader<'_>) -> Behavior {
+pub fn behavior(reader: &mut Reader<'_>, namespace: &str) -> Behavior {
     Behavior {
         filters: filters(reader),
-        policy: policy(reader),
+        policy: policy(reader, namespace),
         uses_regex: reader.is_set("use-regex"),
         app_root: reader.parse("app-root", "a path below /", |path| {
             (is_word(path) && path.starts_with('/') && path != "/").then(|| path.to_owned())
@@ -77,11 +80,6 @@ fn filters(reader: &mut Reader<'_>) -> Filters {
     reader.parse("connection-proxy-header", "keep-alive or upgrade", |value| {
         ["keep-alive", "upgrade"].into_iter().find(|known| known.eq_ignore_ascii_case(value))
     });
-    if reader.parse("client-body-buffer-size", "a size such as 8m", bytes).is_some() {
-        reader
-            .warnings
-            .push("annotation client-body-buffer-size has no effect, because request bodies are streamed".to_owned());
-    }
     filters
 }
 
@@ -124,7 +122,7 @@ fn cors(reader: &mut Reader<'_>) -> Cors {
     }
 }
 
-fn policy(reader: &mut Reader<'_>) -> Policy {
+fn policy(reader: &mut Reader<'_>, namespace: &str) -> Policy {
     let [connect, read, send] = ["proxy-connect-timeout", "proxy-read-timeout", "proxy-send-timeout"].map(|name| {
         reader.parse(name, "a number of seconds", |value| {
             Some(u64::from(value.trim_end_matches('s').parse::<u32>().ok()?) * 1000)
@@ -132,6 +130,7 @@ fn policy(reader: &mut Reader<'_>) -> Policy {
     });
     let [allowed, legacy, denied] = ["allowlist-source-range", "whitelist-source-range", "denylist-source-range"]
         .map(|name| reader.list(name, "a list of addresses or CIDRs", is_network));
+    reader.parse("satisfy", "all", |mode| (mode == "all").then_some(()));
     Policy {
         connect_timeout_ms: connect.unwrap_or(0),
         read_timeout_ms: read.or(send.map(|send| send.max(TIMEOUT_MS))).unwrap_or(0),
@@ -139,8 +138,20 @@ fn policy(reader: &mut Reader<'_>) -> Policy {
         allowed_sources: allowed.or(legacy).unwrap_or_default(),
         denied_sources: denied.unwrap_or_default(),
         affinity: affinity(reader),
+        basic_auth: access::basic_auth(reader, namespace).map(Box::new),
+        external_auth: access::external_auth(reader).map(Box::new),
+        limits: access::limits(reader).map(Box::new),
+        hash_key: access::template(reader, "upstream-hash-by").unwrap_or_default(),
+        hsts: hsts(reader).unwrap_or_default(),
         ..Policy::default()
     }
+}
+
+/// There is no default, because a browser that has seen the header accepts neither HTTP nor an untrusted certificate.
+fn hsts(reader: &mut Reader<'_>) -> Option<String> {
+    reader.parse_key("forestay.dev/hsts", "a value such as max-age=31536000", |value| {
+        access::header_value(value).filter(|value| value.starts_with("max-age="))
+    })
 }
 
 pub fn is_network(text: &str) -> bool {
@@ -162,6 +173,8 @@ fn affinity(reader: &mut Reader<'_>) -> Option<Affinity> {
     let mut attributes = vec![format!("Path={}", reader.word("session-cookie-path").as_deref().unwrap_or("/"))];
     attributes.extend(age.map(|seconds| format!("Max-Age={seconds}")));
     attributes.extend(reader.word("session-cookie-samesite").map(|mode| format!("SameSite={mode}")));
+    attributes.extend(reader.word("session-cookie-domain").map(|domain| format!("Domain={domain}")));
+    attributes.extend(reader.is_set("session-cookie-secure").then(|| "Secure".to_owned()));
     Some(Affinity { cookie_name: name.unwrap_or("INGRESSCOOKIE").to_owned(), cookie_attributes: attributes.join("; ") })
 }
 

@@ -1,21 +1,23 @@
 //! A canary Ingress takes a part of the requests of another Ingress with the same host and path.
 
-use gateway_table::{Rule, Target, ValueMatch};
+use gateway_table::{Policy, Rule, Target, ValueMatch};
 
 use super::reader::Reader;
 use crate::route::{check_regex, is_token};
 
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq)]
 pub struct Canary {
     /// Each with whether it selects the canary or the main backend.
     headers: Vec<(ValueMatch, bool)>,
     cookies: Vec<(ValueMatch, bool)>,
     weight: u32,
     total: u32,
+    /// From the canary's own annotations. Only the policy of the main Ingress is applied.
+    policy: Box<Policy>,
 }
 
 impl Canary {
-    pub fn parse(reader: &mut Reader<'_>) -> Self {
+    pub fn parse(reader: &mut Reader<'_>, policy: Policy) -> Self {
         let [header, cookie] = ["canary-by-header", "canary-by-cookie"]
             .map(|name| reader.parse(name, "a name", |value| is_token(value).then_some(value)));
         let headers = header.map(|name| match header_value(reader) {
@@ -29,7 +31,18 @@ impl Canary {
             cookies: cookie.map(always_or_never).unwrap_or_default(),
             weight,
             total,
+            policy: Box::new(policy),
         }
+    }
+
+    /// Whether `main` has every restriction of the canary.
+    pub fn is_protected_by(&self, main: &Rule) -> bool {
+        let unrestricted = Policy::default();
+        let (own, main) = (&self.policy, main.policy.as_deref().unwrap_or(&unrestricted));
+        (own.allowed_sources.is_empty() || own.allowed_sources == main.allowed_sources)
+            && (own.denied_sources.is_empty() || own.denied_sources == main.denied_sources)
+            && (own.basic_auth.is_none() || own.basic_auth == main.basic_auth)
+            && (own.external_auth.is_none() || own.external_auth == main.external_auth)
     }
 
     /// Returns the rules that replace `main`, in order of precedence.

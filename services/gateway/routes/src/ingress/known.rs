@@ -1,95 +1,13 @@
-//! The known annotations of Ingress controllers, and the consequence of not applying each (design 0091).
+//! Looks up annotations in the table (designs 0091 and 0115).
 
-use self::Class::{Harmless, HostRestriction, Restriction, Routing, Unknown};
+use super::table::{Class, INGRESS_NGINX, SECTIONS};
 
 pub const NGINX: &str = "nginx.ingress.kubernetes.io/";
 pub const TRAEFIK: &str = "traefik.ingress.kubernetes.io/";
 /// Parts of the annotation domains of Ingress controllers. Other annotations are not addressed to the gateway.
 const CONTROLLER_DOMAINS: &str =
     "ingress. nginx. traefik. haproxy konghq. projectcontour. apisix. higress. zalando. ngrok. pomerium. kgateway.";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
-    /// Ignoring the annotation gives no client more access.
-    Harmless,
-    /// Implemented. An invalid value closes the Ingress, because the annotation selects what clients can reach.
-    Routing,
-    /// Closes the Ingress unless it is applied or turned off. The text is the remedy.
-    Restriction(&'static str),
-    /// A restriction that also covers the other Ingresses of the same host.
-    HostRestriction(&'static str),
-    /// Closes the Ingress.
-    Unknown,
-}
-
-const SNIPPET: &str = "replace the snippet with supported annotations or the filters of an HTTPRoute";
-
-/// Names without their domain, since controllers share many. A final `*` matches any suffix, and the first match counts.
-const TABLE: &[(Class, &str)] = &[
-    (
-        HostRestriction("verify client certificates with spec.tls.frontend of a Gateway"),
-        "auth-tls-* client-ca router.tls.options",
-    ),
-    (HostRestriction(SNIPPET), "server-snippet"),
-    (Restriction(SNIPPET), "configuration-snippet stream-snippet location-snippet* backend-config-snippet"),
-    (
-        Restriction("authenticate in the application, or route to an authenticating proxy such as oauth2-proxy"),
-        "auth* basic-auth* enable-global-auth global-auth-* satisfy jwt-* oauth* oidc*",
-    ),
-    (
-        Restriction(
-            "list CIDRs in nginx.ingress.kubernetes.io/allowlist-source-range or denylist-source-range, on an Ingress without canary or ssl-passthrough",
-        ),
-        "allowlist* allow-list whitelist* denylist* deny-list blacklist* blocklist* block-cidrs inbound-cidrs",
-    ),
-    (
-        Restriction("route to a web application firewall that runs in a pod"),
-        "enable-modsecurity enable-owasp-* modsecurity-* lua-resty-waf* waf*",
-    ),
-    (
-        Restriction("set nginx.ingress.kubernetes.io/backend-protocol to HTTPS or GRPCS, and proxy-ssl-verify to on"),
-        "proxy-ssl-verify secure-verify-ca-secret",
-    ),
-    (Restriction("replace it with supported annotations or the filters of an HTTPRoute"), "router.middlewares plugins"),
-    (
-        Restriction("attach an HTTPRoute to a separate Gateway that only the intended clients can reach"),
-        "router.entrypoints frontend-entry-points scheme",
-    ),
-    (Restriction("use pathType instead"), "router.pathmatcher"),
-    (Routing, "rewrite-target permanent-redirect temporal-redirect cors-allow-origin"),
-    // Implemented for ingress-nginx.
-    (
-        Harmless,
-        "affinity app-root backend-protocol canary* client-body-buffer-size connection-proxy-header cors-* enable-cors \
-         force-ssl-redirect from-to-www-redirect permanent-redirect-code proxy-body-size proxy-connect-timeout \
-         proxy-read-timeout proxy-send-timeout proxy-ssl-* session-cookie-* ssl-passthrough ssl-redirect \
-         temporal-redirect-code upstream-vhost use-regex x-forwarded-prefix",
-    ),
-    // The rest of ingress-nginx.
-    (
-        Harmless,
-        "affinity-* custom-headers custom-http-errors default-backend disable-proxy-intercept-errors enable-access-log \
-         enable-opentelemetry enable-rewrite-log fastcgi-* http2-push-preload limit-* load-balance mirror-* opentelemetry-* \
-         preserve-trailing-slash proxy-buffer* proxy-busy-buffers-size proxy-cookie-* proxy-http-version \
-         proxy-max-temp-file-size proxy-next-upstream* proxy-redirect-* proxy-request-buffering relative-redirects \
-         server-alias service-upstream ssl-ciphers ssl-prefer-server-ciphers upstream-hash-by* use-port-in-redirects",
-    ),
-    // Traefik.
-    (
-        Harmless,
-        "router.observability.* router.priority router.rulesyntax router.tls.certresolver router.tls.domains.* \
-         service.nativelb service.nodeportlb service.passhostheader service.serversscheme service.sticky.*",
-    ),
-    // Tuning and status of other controllers.
-    (
-        Harmless,
-        "backend-protocol-version backends balance-algorithm certificate-arn client-max-body-size forwarding-rule group.* \
-         grpc-services healthcheck-* hsts* https-forwarding-rule https-redirect-status-code https-target-proxy keepalive \
-         lb-method num-retries preserve-host protocol rate-limit-* response-timeout retry-on secure-backends server-tokens \
-         ssl-cert ssl-redirect-code ssl-services strip-path success-codes tags target-proxy target-type timeout* url-map \
-         websocket-routes websocket-services",
-    ),
-];
+const TYPOS_MAX: usize = 2;
 
 /// Returns the name without its domain, if the annotation belongs to an Ingress controller.
 pub fn name(key: &str) -> Option<&str> {
@@ -97,10 +15,81 @@ pub fn name(key: &str) -> Option<&str> {
     CONTROLLER_DOMAINS.split(' ').any(|part| domain.contains(part)).then_some(name)
 }
 
-pub fn class(key: &str) -> Option<Class> {
+/// Returns the class and note of a listed annotation.
+pub fn find(key: &str) -> Option<(Class, &'static str)> {
     let name = name(key)?.to_ascii_lowercase();
     let matches = |known: &str| known.strip_suffix('*').map_or(name == known, |prefix| name.starts_with(prefix));
-    let row = TABLE.iter().find(|(_, names)| names.split(' ').any(matches));
-    // The table covers the final release of ingress-nginx, which ignores all other names.
-    Some(row.map_or(if key.starts_with(NGINX) { Harmless } else { Unknown }, |(class, _)| *class))
+    let mut rows = SECTIONS.into_iter().flat_map(|(_, rows)| rows);
+    rows.find(|(_, names, _)| names.split(' ').any(matches)).map(|&(class, _, note)| (class, note))
+}
+
+/// The implemented annotation that `key` misspells, or has under another controller's domain.
+pub fn intended(key: &str) -> Option<String> {
+    let name = name(key)?.to_ascii_lowercase();
+    let all = INGRESS_NGINX.iter().flat_map(|&(class, names, _)| names.split(' ').map(move |known| (class, known)));
+    let (distance, class, known) = all
+        .filter(|(_, known)| known.len().abs_diff(name.len()) <= TYPOS_MAX)
+        .map(|(class, known)| (strsim::osa_distance(known, &name), class, known))
+        .min_by_key(|(distance, ..)| *distance)?;
+    let is_implemented = matches!(class, Class::Implemented | Class::Routing | Class::Enforced);
+    let intended = format!("{NGINX}{known}");
+    (is_implemented && distance <= TYPOS_MAX && intended != key).then_some(intended)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::ingress::{Canary, annotations, reader::Reader};
+
+    #[test]
+    fn annotation_reference_matches_the_table() {
+        let page = expect_test::expect_file![concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../docs/reference/ingress-annotations.md"
+        )];
+        let mut parts = vec![page.data().split("\n## ").next().unwrap().to_owned()];
+        for (title, rows) in SECTIONS {
+            parts.push(format!("\n## {title}\n\n| Annotations | Status | Note or remedy |\n|---|---|---|\n"));
+            for (class, names, note) in rows {
+                let status = match class {
+                    Class::Implemented => "implemented",
+                    Class::Routing | Class::Enforced => "enforced",
+                    Class::Harmless => "ignored",
+                    Class::Refused => "rejected",
+                    Class::RefusedForHost => "rejected for the host",
+                };
+                parts.push(format!("| `{}` | {status} | {note} |\n", names.replace(' ', "`, `")));
+            }
+        }
+        page.assert_eq(&parts.concat());
+    }
+
+    #[test]
+    fn exactly_the_implemented_annotations_are_read() {
+        let enabling = "auth-type=basic auth-secret=a auth-url=http://a enable-cors=true affinity=cookie \
+            backend-protocol=HTTPS canary-by-header=a permanent-redirect=http://a";
+        for (class, names, _) in INGRESS_NGINX {
+            for name in names.split(' ').filter(|name| !matches!(*name, "canary" | "ssl-passthrough")) {
+                let mut pairs: Vec<_> = enabling.split(' ').filter_map(|pair| pair.split_once('=')).collect();
+                pairs.extend(name.strip_suffix("-code").map(|redirect| (redirect, "http://a")));
+                pairs.push((name, "1"));
+                let all: BTreeMap<_, _> =
+                    pairs.into_iter().map(|(name, value)| (format!("{NGINX}{name}"), value.to_owned())).collect();
+                let mut reader = Reader::new(&all);
+                annotations::upstream(&mut reader, "a");
+                let behavior = annotations::behavior(&mut reader, "a");
+                Canary::parse(&mut reader, behavior.policy);
+                let is_unread = reader.finish().concat().iter().any(|message| {
+                    message.starts_with(&format!("annotation {NGINX}{name} ")) && !message.contains("it must be")
+                });
+                assert_eq!(
+                    is_unread,
+                    matches!(class, Class::Harmless | Class::Refused | Class::RefusedForHost),
+                    "{name}"
+                );
+            }
+        }
+    }
 }

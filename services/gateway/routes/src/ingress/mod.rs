@@ -1,11 +1,14 @@
 //! Translates an Ingress into table rules. The result depends on no other object.
 
+mod access;
 mod annotations;
 mod canary;
 mod expression;
 mod foreign;
 mod known;
 mod reader;
+mod snippet;
+mod table;
 
 use std::collections::BTreeMap;
 
@@ -100,10 +103,9 @@ impl Path {
 
 pub fn is_restricted(rule: &Rule) -> bool {
     rule.status != 0
-        || rule
-            .policy
-            .as_ref()
-            .is_some_and(|policy| !policy.allowed_sources.is_empty() || !policy.denied_sources.is_empty())
+        || rule.policy.as_ref().is_some_and(|policy| {
+            !policy.allowed_sources.is_empty() || !policy.denied_sources.is_empty() || policy.authenticates()
+        })
 }
 
 /// A rule that responds with 503.
@@ -138,9 +140,10 @@ impl Ingress {
             reader.flag("ssl-redirect");
             reader.flag("force-ssl-redirect");
         } else if reader.is_set("canary") {
-            ingress.canary = Some(Canary::parse(&mut reader));
+            let copied = annotations::behavior(&mut reader, &key.namespace);
+            ingress.canary = Some(Canary::parse(&mut reader, copied.policy));
         } else {
-            behavior = annotations::behavior(&mut reader);
+            behavior = annotations::behavior(&mut reader, &key.namespace);
         }
         foreign::apply(&mut reader, &mut behavior);
         let count = spec

@@ -2,11 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::known::{self, Class, NGINX};
+use super::{
+    known::{self, NGINX},
+    snippet,
+    table::Class,
+};
 use crate::desired::truncated;
 
 /// Lists annotations that the owner of the Ingress has declared safe to ignore.
 const IGNORE: &str = "forestay.dev/ignore-annotations";
+pub const USER_HEADER: &str = "forestay.dev/basic-auth-user-header";
 /// Bounds the size of the report.
 const MESSAGES_MAX: usize = 20;
 /// Values are copied into the rule of every path.
@@ -38,6 +43,10 @@ impl<'a> Reader<'a> {
 
     pub fn keys(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.annotations.keys().map(String::as_str)
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.annotations.get(&format!("{NGINX}{name}")).is_some_and(|value| !value.trim().is_empty())
     }
 
     /// Parses the ingress-nginx annotation `name`. `expected` describes the valid values.
@@ -83,35 +92,62 @@ impl<'a> Reader<'a> {
     }
 
     fn report(&mut self, key: &str, problem: &str) {
-        let remedy = match known::class(key) {
-            _ if self.ignored.contains(key) => return,
-            Some(Class::Routing) if self.used.contains(key) => "correct the value".to_owned(),
-            None | Some(Class::Harmless | Class::Routing) => {
-                return self.warnings.push(format!("annotation {key} is ignored: it {problem}"));
-            }
-            Some(Class::Restriction(remedy)) => remedy.to_owned(),
-            Some(Class::HostRestriction(remedy)) => {
+        if self.ignored.contains(key) {
+            return;
+        }
+        let (is_read, unknown) =
+            (self.used.contains(key), format!("if it is not needed, remove it or list it in the annotation {IGNORE}"));
+        let (closes, note) = match known::find(key) {
+            Some((Class::Implemented, _)) => (false, ""),
+            Some((Class::Routing, _)) => (is_read, if is_read { "correct the value" } else { "" }),
+            Some((Class::Harmless, note)) => (false, note),
+            Some((Class::Enforced | Class::Refused, remedy)) => (true, remedy),
+            Some((Class::RefusedForHost, remedy)) => {
                 self.host_restriction = Some(key.to_owned());
-                remedy.to_owned()
+                (true, remedy)
             }
-            Some(Class::Unknown) => format!("if it is not needed, remove it or list it in the annotation {IGNORE}"),
+            // Without it, the client could supply the header.
+            None if key == USER_HEADER => (true, "name a header, on an Ingress with basic authentication"),
+            // The table covers the final release of ingress-nginx, which ignores all other names.
+            None if key.starts_with(NGINX) || known::name(key).is_none() => (false, ""),
+            None => (true, unknown.as_str()),
         };
-        self.errors.push(format!(
-            "annotation {key} cannot be ignored because it may restrict access, but it {problem}; {remedy}"
-        ));
+        let (messages, result) = if closes {
+            (&mut self.errors, "cannot be ignored because it may restrict access, but")
+        } else {
+            (&mut self.warnings, "is ignored:")
+        };
+        if messages.len() < MESSAGES_MAX {
+            let advice = match known::intended(key).filter(|other| !is_read && !self.annotations.contains_key(other)) {
+                Some(other) => format!("; did you mean {other}?"),
+                None if note.is_empty() => String::new(),
+                None => format!("; {note}"),
+            };
+            messages.push(format!("annotation {key} {result} it {problem}{advice}"));
+        }
+    }
+
+    /// Whether `key` repeats an applied annotation of ingress-nginx under another domain, as charts often do.
+    fn is_copy(&self, key: &str, value: &str) -> bool {
+        let original = known::name(key).and_then(|name| self.annotations.get_key_value(&format!("{NGINX}{name}")));
+        original.is_some_and(|(original, applied)| applied == value && self.used.contains(original.as_str()))
     }
 
     /// Returns the errors and warnings, including those for annotations that were never read.
     pub fn finish(&mut self) -> [Vec<String>; 2] {
         for (key, value) in self.annotations {
-            let is_set = match known::class(key) {
-                None => false,
-                Some(Class::Restriction(_) | Class::HostRestriction(_)) => {
+            let is_set = match known::find(key) {
+                Some((Class::Enforced | Class::Refused | Class::RefusedForHost, _)) => {
                     !["", "false", "off"].contains(&value.trim())
                 }
-                Some(_) => !value.trim().is_empty(),
+                _ => (known::name(key).is_some() || key == USER_HEADER) && !value.trim().is_empty(),
             };
-            if is_set && !self.used.contains(key.as_str()) {
+            if !is_set || self.used.contains(key.as_str()) || self.is_copy(key, value) {
+                continue;
+            }
+            if key.ends_with("-snippet") && snippet::is_redundant(value) {
+                self.warnings.push(format!("annotation {key} is ignored: the gateway does not need these directives"));
+            } else {
                 self.report(key, "is not supported, or does not apply to this Ingress");
             }
         }

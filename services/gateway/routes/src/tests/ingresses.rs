@@ -61,7 +61,13 @@ fn ingress_without_a_class_yields_to_another_controller() {
 #[test]
 fn unsupported_access_annotation_blocks_all_paths() {
     for annotations in [
-        "auth-url: 'https://auth.test'",
+        "auth-url: 'https://$unknown'",
+        "auth-type: digest, auth-secret: users",
+        "auth-type: basic, auth-secret: b/users",
+        "auth-type: basic, auth-secret: ''",
+        "auth-secret: users",
+        "forestay.dev/basic-auth-user-header: X-User",
+        "server-snippet: 'proxy_buffering off; deny all;'",
         "auth-tls-secret: a/ca",
         "configuration-snippet: 'deny all;'",
         "whitelist-source-range: office",
@@ -97,6 +103,7 @@ fn unknown_or_invalid_annotation_gives_one_warning() {
         "proxy-body-size: large",
         "cors-max-age: '5'",
         "server-snippets: x",
+        "server-snippet: 'proxy_ssl_verify off;'",
         "nginx.org/websocket-services: web",
     ] {
         let cluster = served("/", &format!("{annotation}, cert-manager.io/issuer: x, enable-global-auth: 'false'"));
@@ -194,6 +201,21 @@ fn canary_splits_the_main_ingress_and_inherits_its_restrictions() {
     assert_eq!([0, 1].map(|index| rules[index].matches[0].headers[0].value.as_str()), ["always", "never"]);
     assert_eq!([0, 1].map(|index| rules[2].targets[index].weight), [90, 10]);
     assert!(rules.iter().all(|rule| rule.policy.is_some()) && cluster.table().routes.len() == 1);
+}
+
+#[test]
+fn canary_may_only_repeat_restrictions() {
+    for (range, targets, events) in [("10.0.0.0/8", 2, 0), ("10.0.0.0/24", 1, 1)] {
+        let mut cluster = served("/", "whitelist-source-range: 10.0.0.0/8");
+        cluster.ingress("a/canary", "/", &format!("canary: 'true', whitelist-source-range: {range}"));
+        assert_eq!((cluster.rules("a/i")[0].targets.len(), cluster.events.len()), (targets, events));
+    }
+}
+
+#[test]
+fn misspelled_annotation_gets_a_suggestion() {
+    let events = served("/", "proxy-body-szie: 1m").events;
+    assert!(events[0].ends_with("did you mean nginx.ingress.kubernetes.io/proxy-body-size?"), "{events:?}");
 }
 
 #[test]

@@ -16,12 +16,12 @@ use gateway_table::managed::{Record, secret_name};
 use http::Request;
 use http_client::Trust;
 use instant_acme::{
-    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, HttpClient, Identifier, NewAccount,
-    NewOrder, Order, OrderStatus, RetryPolicy,
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier, ChallengeType, HttpClient,
+    Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
-use crate::{error::Error, plan::DAY, renewal, secrets};
+use crate::{error::Error, plan::DAY, secrets};
 
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -102,7 +102,8 @@ pub async fn place_order(
     client: &Client,
     options: &Options,
     transport: Transport,
-    record: &Record,
+    host: &str,
+    replaced: Option<CertificateIdentifier<'static>>,
 ) -> Result<Order, Error> {
     let name = format!("acme-account-{}", secret_name(&options.directory));
     let mut secret = secrets::load(client, &name).await?;
@@ -134,9 +135,9 @@ pub async fn place_order(
         secret =
             secrets::store(client, secret, vec![("credentials", credentials), ("contact", contacts.concat())]).await?;
     }
-    let names = [Identifier::Dns(record.host.clone())];
+    let names = [Identifier::Dns(host.to_owned())];
     let mut request = NewOrder::new(&names);
-    if let Some(replaced) = renewal::replaced(record) {
+    if let Some(replaced) = replaced {
         request = request.replaces(replaced);
     }
     let order = account.new_order(&request).await;

@@ -156,7 +156,8 @@ impl Issuer {
     async fn obtain(&self, record: &Record, retry_after: Arc<AtomicI64>) -> Result<Record, Error> {
         let transport = Transport::new(&self.options, retry_after).await?;
         let account = self.account.lock().await;
-        let mut order = acme::place_order(&self.client, &self.options, transport, record).await?;
+        let mut order =
+            acme::place_order(&self.client, &self.options, transport, &record.host, renewal::replaced(record)).await?;
         drop(account);
         acme::authorize(&mut order, |key_authorization| self.publish(Record { key_authorization, ..record.clone() }))
             .await?;

@@ -37,7 +37,8 @@ PASSWORD = {"Authorization": "Basic " + base64.b64encode(b"ann:example").decode(
 WRONG_PASSWORD = {"Authorization": "Basic " + base64.b64encode(b"ann:wrong").decode()}
 SESSION = {"Cookie": "session=ann"}
 TARGETS = """
-/ /a? /a?b=1&b=%20+%2f /a;b=c /bucket//key /signature/https://images.test/a.png /caf%c3%a9 /a%2Fb /%7Ea /files/.%2Fa.txt /a?q={a:[1]}
+/ /a? /a?b=1&b=%20+%2f /a;b=c /bucket//key /signature/https://images.test/a.png /caf%c3%a9 /a%2Fb /%7Ea
+/files/.%2Fa.txt /a?q={a:[1]}
 /api /api/ /API/Users?id=1 /api/a%20b /api/a%3Fb /api/a//b /apiary /find/a /find/a?page=2
 /basic /BASIC //basic /%62asic /a/../basic /external //external
 """.split()
@@ -121,7 +122,9 @@ class Site:
         ]
         tls = [{"hosts": [host], "secretName": chart["tls"]}] if "tls" in chart else []
         spec = {"rules": [{"host": host, "http": {"paths": paths}}], "tls": tls}
-        return manifest("Ingress", name, apiVersion="networking.k8s.io/v1", metadata={"name": name, "annotations": qualified}, spec=spec)
+        return manifest(
+            "Ingress", name, apiVersion="networking.k8s.io/v1", metadata={"name": name, "annotations": qualified}, spec=spec
+        )
 
 
 def only(path: str) -> list[tuple[str, str, str, int]]:
@@ -157,13 +160,22 @@ def test_servers_receive_the_same_requests_as_behind_nginx(site: Site) -> None:
         "/external": {"auth-url": url, "auth-response-headers": "Remote-User, Remote-Groups, X-Seen"},
         "/": {},
     }
-    site.apply({f"oracle-{index}": {"host": "oracle", "paths": only(path), "annotations": paths[path]} for index, path in enumerate(paths)})
-    eventually(lambda: all(site.get("oracle", path, PASSWORD | SESSION, 80).status == 200 for path in ("/", "/basic", "/external")))
+    site.apply(
+        {
+            f"oracle-{index}": {"host": "oracle", "paths": only(path), "annotations": paths[path]}
+            for index, path in enumerate(paths)
+        }
+    )
+    eventually(
+        lambda: all(site.get("oracle", path, PASSWORD | SESSION, 80).status == 200 for path in ("/", "/basic", "/external"))
+    )
     eventually(lambda: [site.get("oracle", path, port=80).status for path in ("/basic", "/external")] == [401, 401])
     eventually(lambda: all(path not in site.get("oracle", path, port=80).body for path in ("/api", "/find/a")))
     nginx, host = site.ns.items("pods")[0]["status"]["podIP"], site.host("oracle")
     results = [(request, send(nginx, 8080, host, *request), send(site.address, 80, host, *request)) for request in REQUESTS]
-    differences = [f"{request}\n  nginx: {expected}\n  gateway: {actual}" for request, expected, actual in results if expected != actual]
+    differences = [
+        f"{request}\n  nginx: {expected}\n  gateway: {actual}" for request, expected, actual in results if expected != actual
+    ]
     assert not differences, "\n".join(differences)
     # The known difference: the gateway percent-encodes quotes in a query.
     assert site.get("oracle", '/?q={"a":1}', port=80).body.startswith("80 /?q={%22a%22:1} ")
@@ -183,12 +195,16 @@ def test_charts_are_served_without_edits(site: Site) -> None:
     eventually(lambda: "user=ann" in site.get("authelia", "/", SESSION).body)
     assert site.get("authelia").headers["Location"].startswith("https://login.charts.test?rm=GET&rd=https")
     eventually(lambda: site.get("oauth2-proxy", "/", SESSION).status == 200)
-    assert site.get("oauth2-proxy", "/a?b&c").headers["Location"] == f"https://{site.host('oauth2-proxy')}/oauth2/start?rd=%2Fa%3Fb%26c"
+    assert (
+        site.get("oauth2-proxy", "/a?b&c").headers["Location"]
+        == f"https://{site.host('oauth2-proxy')}/oauth2/start?rd=%2Fa%3Fb%26c"
+    )
     eventually(lambda: len({site.get("collabora", f"/?WOPISrc={index}").headers["X-Pod"] for index in range(30)}) == 2)
     assert len({site.get("collabora", f"/{index}?WOPISrc=a").headers["X-Pod"] for index in range(12)}) == 1
     eventually(lambda: any(site.get("vaultwarden").status == 429 for _ in range(300)))
 
 
+@pytest.mark.long
 def test_remedies_replace_the_snippets_of_charts(site: Site) -> None:
     charts = {name: site.charts()[name] for name in ("nextcloud", "loki")}
     site.apply(charts)
@@ -201,7 +217,9 @@ def test_remedies_replace_the_snippets_of_charts(site: Site) -> None:
     dav = f"https://{site.host('nextcloud')}/remote.php/dav"
     charts["caldav"] = {"host": "nextcloud", "paths": only("/.well-known/caldav"), "annotations": {"permanent-redirect": dav}}
     site.apply(charts)
-    eventually(lambda: site.get("nextcloud").status == 200 and site.get("nextcloud", "/.well-known/caldav").headers["Location"] == dav)
+    eventually(
+        lambda: site.get("nextcloud").status == 200 and site.get("nextcloud", "/.well-known/caldav").headers["Location"] == dav
+    )
     eventually(lambda: "org=ann" in site.get("loki", "/", PASSWORD | {"X-Scope-OrgID": "other"}).body)
 
 
@@ -214,6 +232,7 @@ def test_host_without_its_secret_has_https_and_optional_hsts(site: Site) -> None
     eventually(lambda: site.get("missing").headers["Strict-Transport-Security"] == "max-age=60")
 
 
+@pytest.mark.long
 def test_why_offers_to_adopt_an_ingress_with_a_stale_address(site: Site) -> None:
     site.apply({"stale": {"paths": only("/")}})
     eventually(lambda: site.get("stale").status == 200)

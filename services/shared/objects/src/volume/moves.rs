@@ -6,6 +6,7 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::Layout;
 pub use crate::annotation::VOLUME_MOVE;
 use crate::meta::{add_finalizer, remove_finalizer};
 
@@ -47,6 +48,8 @@ pub struct Move {
     pub namespace: String,
     pub members: Vec<Member>,
     pub disable_eviction: bool,
+    /// The target has a current copy of every volume, so the copies only exchange their roles.
+    pub switchover: bool,
     pub phase: Phase,
     /// Why the move fails. A rollback without an error leads to another attempt.
     pub error: String,
@@ -61,6 +64,9 @@ pub struct Member {
     pub claim: String,
     pub volume: String,
     pub directory: String,
+    /// Set if the move converts the volume. The target may then be the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
 }
 
 impl Move {

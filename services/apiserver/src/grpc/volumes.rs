@@ -38,6 +38,14 @@ impl VolumesService {
 #[tonic::async_trait]
 impl wire::volumes_server::Volumes for VolumesService {
     type ExportStream = Streaming<wire::ExportVolumeResponse>;
+    type SnapshotStream = Streaming<wire::SnapshotVolumesResponse>;
+
+    async fn snapshot(&self, request: Request<wire::SnapshotVolumesRequest>) -> RpcResult<Self::SnapshotStream> {
+        let state = RequestState::of_extensions(request.extensions());
+        let request = request.into_inner();
+        let mut kubelet = self.kubelet(&state, &request.node).await.map_err(status)?;
+        Ok(Response::new(kubelet.snapshot(request).await?.into_inner()))
+    }
 
     async fn export(&self, request: Request<wire::ExportVolumeRequest>) -> RpcResult<Self::ExportStream> {
         let state = RequestState::of_extensions(request.extensions());

@@ -25,6 +25,7 @@ use tonic::{Code, Status};
 use crate::{
     inventory::{Inventory, Volume},
     manifest::{Manifest, VolumeCopy},
+    snapshots::CurrentSnapshot,
     space::Reserve,
     transfer::{CHUNK_TIMEOUT, blocking},
 };
@@ -81,33 +82,39 @@ pub async fn export(
         let mut nodes = nodes.clone();
         async move { nodes.export(request).await.map(tonic::Response::into_inner) }.boxed()
     };
-    export_from(request, inventory, folder, reserve, share, time_max, manifest).await
+    export_from(local, request, inventory, folder, Limits { reserve, share, time_max }, manifest).await
 }
 
 /// Copies one volume into a new archive, and returns its checksum.
 pub async fn export_one(
     local: &LocalMachine,
     volume: &Volume,
+    snapshot: &mut CurrentSnapshot,
     archive: &Path,
     reserve: &Reserve,
     bytes_max: u64,
 ) -> Result<String> {
     let mut out = File::create_new(archive).await.with_context(|| format!("cannot create {}", archive.display()))?;
     let mut nodes = VolumesClient::new(local.channel_as(&Holder::Admin)?);
-    let request = ExportVolumeRequest { node: volume.node.clone(), folder: volume.directory.clone() };
+    let request = snapshot.request(local, volume).await?;
     let answer = timeout(CHUNK_TIMEOUT, nodes.export(request)).await.context("the volume's node is not responding")?;
     receive(answer.map_err(refused)?.into_inner(), &mut out, reserve, bytes_max).await
+}
+
+struct Limits<'a> {
+    reserve: &'a Reserve,
+    share: &'a Share,
+    time_max: Duration,
 }
 
 /// Each namespace gets an equal part of the remaining time, so the larger ones inherit what the smaller ones left. Claims
 /// that ran out of time are retried once, with the time that is left at the end.
 async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Unpin>(
+    local: &LocalMachine,
     request: impl Fn(ExportVolumeRequest) -> BoxFuture<'static, Result<S, Status>>,
     inventory: Inventory,
     folder: &Path,
-    reserve: &Reserve,
-    share: &Share,
-    time_max: Duration,
+    Limits { reserve, share, time_max }: Limits<'_>,
     manifest: &mut Manifest,
 ) -> Result<()> {
     let (start, mut namespaces) = (Instant::now(), largest_first(inventory));
@@ -120,8 +127,9 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
             share.bytes_max((!is_alone).then_some(namespace.as_str()), requested(&claims), reserve.room()?);
         let mut bytes_left = retry_bytes.get(&namespace).copied().unwrap_or(first_bytes);
         let (namespace_start, mut unfinished) = (Instant::now(), Claims::new());
+        let mut snapshot = CurrentSnapshot::default();
         for (claim, volume) in claims {
-            let Volume { id, node, directory, .. } = volume.clone();
+            let Volume { id, node, .. } = volume.clone();
             let file = format!("claim-{}.tar", manifest.claims.len() + 1);
             let mut out =
                 File::create_new(folder.join(&file)).await.with_context(|| format!("cannot create {file}"))?;
@@ -131,17 +139,22 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
             );
             let copy = async {
                 ensure!(!time_left.is_zero(), late);
-                let answer =
-                    timeout(CHUNK_TIMEOUT, request(ExportVolumeRequest { node: node.clone(), folder: directory }))
-                        .await;
+                let export = snapshot.request(local, &volume).await?;
+                let answer = timeout(CHUNK_TIMEOUT, request(export)).await;
                 receive(answer.context("no response")?.map_err(refused)?, &mut out, reserve, bytes_left).await
             };
             manifest.volumes.insert(claim.clone(), id);
-            match timeout(time_left, copy).await.unwrap_or_else(|_| Err(anyhow!(late))) {
+            let copied = timeout(time_left, copy).await.unwrap_or_else(|_| Err(anyhow!(late)));
+            match copied {
                 Ok(checksum) => {
                     bytes_left = bytes_left.saturating_sub(out.metadata().await?.len());
                     manifest.files.insert(file.clone(), checksum);
                     manifest.missing_claims.remove(&claim);
+                    let is_apart = is_retry && volume.snapshot_group.len() > 1;
+                    let apart = is_apart.then(|| "it was copied later than its pod's other volumes".to_owned());
+                    manifest
+                        .inconsistent_claims
+                        .extend(snapshot.inconsistency.clone().or(apart).map(|why| (claim.clone(), why)));
                     manifest.claims.insert(claim, file);
                 }
                 Err(error) => {
@@ -163,10 +176,13 @@ async fn export_from<S: Stream<Item = Result<ExportVolumeResponse, Status>> + Un
 
 type Claims = Vec<(String, Volume)>;
 
-/// The namespaces by their requests. Within each, the smallest claim is first, and those of failed nodes are last.
+/// The namespaces by their requests. Within each, the smallest directory is first, the claims of one snapshot are
+/// adjacent, and those of failed nodes are last.
 fn largest_first(Inventory { claims, ready_nodes, .. }: Inventory) -> Vec<(String, Claims)> {
     let mut used: Claims = claims.into_iter().filter(|(_, volume)| volume.has_directory).collect();
-    used.sort_by_key(|(_, volume)| (!ready_nodes.contains(&volume.id.node_uid), volume.requested_bytes));
+    used.sort_by_key(|(_, volume)| {
+        (!ready_nodes.contains(&volume.id.node_uid), volume.snapshot_group.first().cloned(), volume.requested_bytes)
+    });
     let mut namespaces = BTreeMap::<String, Claims>::new();
     for (claim, volume) in used {
         namespaces.entry(namespace(&claim).to_owned()).or_default().push((claim, volume));
@@ -309,10 +325,10 @@ mod tests {
         );
         let inventory = Inventory { claims: claims.into(), ..Inventory::default() };
         let (mut manifest, start, time_max) = (Manifest::default(), Instant::now(), Duration::from_secs(200));
-        export_from(request, inventory, directory.path(), &reserve, &Share::All, time_max, &mut manifest)
-            .await
-            .unwrap();
+        let limits = Limits { reserve: &reserve, share: &Share::All, time_max };
+        export_from(&options(&[]).local, request, inventory, directory.path(), limits, &mut manifest).await.unwrap();
         assert!(start.elapsed().as_secs() == 200 && manifest.claims.contains_key("shop/db"), "{manifest:?}");
+        assert!(manifest.inconsistent_claims.contains_key("shop/db"));
         assert!(manifest.missing_claims["slow/a"].contains("too slowly"));
         assert!(manifest.missing_claims["slow/d"].contains("--backup-claims-timeout"));
     }

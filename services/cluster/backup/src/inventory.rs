@@ -11,15 +11,15 @@ use jiff::Timestamp;
 use objects::{
     condition,
     meta::{has_finalizer, key},
-    volume::{local, requested},
+    volume::{Layout, local, requested},
 };
 use proto::{
     Kind,
-    k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim},
+    k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod},
 };
 use tokio::time::timeout;
 
-use crate::{manifest::VolumeId, transfer::CHUNK_TIMEOUT};
+use crate::{manifest::VolumeId, snapshots::join_groups, transfer::CHUNK_TIMEOUT};
 
 /// An annotation of a PersistentVolume. Changing it makes the masters copy the volume again.
 const RESTORED_AT: &str = "forestay.dev/restored-at";
@@ -36,8 +36,11 @@ pub struct Volume {
     pub directory: String,
     /// False until a pod has used the volume.
     pub has_directory: bool,
-    /// The claim's size, which nothing enforces.
+    /// The claim's size, which only images enforce.
     pub requested_bytes: u64,
+    pub layout: Layout,
+    /// The directories that are copied from one snapshot, including this one. Empty unless the volume has an image.
+    pub snapshot_group: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -60,7 +63,20 @@ impl Inventory {
         let lists = timeout(CHUNK_TIMEOUT, lists).await.context("the API is not responding")?;
         let ((claims, _), (volumes, _), (nodes, _)) =
             lists.context("cannot list the claims (this requires a running API server)")?;
-        Ok(Self::of(&claims, &volumes, &nodes))
+        let mut inventory = Self::of(&claims, &volumes, &nodes);
+        for namespace in inventory.namespaces_with_several_images() {
+            let listed = timeout(CHUNK_TIMEOUT, client.list::<Pod>(&namespace, Selection::default())).await;
+            let (pods, _) = listed.context("the API is not responding")?.context("cannot list pods")?;
+            join_groups(&mut inventory.claims, &pods);
+        }
+        Ok(inventory)
+    }
+
+    fn namespaces_with_several_images(&self) -> BTreeSet<String> {
+        let mut seen = BTreeSet::new();
+        let images = self.claims.iter().filter(|(_, volume)| volume.layout.is_image());
+        let namespaces = images.filter_map(|(claim, _)| Some(claim.split_once('/')?.0));
+        namespaces.filter(|namespace| !seen.insert(*namespace)).map(str::to_owned).collect()
     }
 
     fn of(claims: &[PersistentVolumeClaim], volumes: &[PersistentVolume], nodes: &[Node]) -> Self {
@@ -70,6 +86,7 @@ impl Inventory {
             // By the claim that a volume names: any claim can name any volume.
             let claim = *claims.get(&volume.spec.as_ref()?.claim_ref.as_ref()?.uid)?;
             let (meta, node) = (volume.meta(), local::node(volume)?.to_owned());
+            let has_image = Layout::of(volume).is_image() && has_finalizer(meta, local::FOLDER);
             let found = Volume {
                 id: VolumeId { uid: meta.uid.clone(), node_uid: node_uids.get(&node).cloned().unwrap_or_default() },
                 created: Timestamp::from_second(meta.creation_timestamp.as_ref()?.seconds).ok()?,
@@ -79,6 +96,8 @@ impl Inventory {
                 directory: local::folder(volume, Path::new(""))?.to_str()?.to_owned(),
                 has_directory: has_finalizer(meta, local::FOLDER),
                 requested_bytes: u64::try_from(requested(claim).value()).unwrap_or(0),
+                layout: Layout::of(volume),
+                snapshot_group: local::directory(volume).filter(|_| has_image).map(str::to_owned).into_iter().collect(),
             };
             Some((key(claim.meta()), found))
         };

@@ -53,6 +53,9 @@ pub struct Manifest {
     /// The newest backup up to each of these times may have last copies that were not inherited.
     #[serde(default)]
     pub gaps: BTreeSet<Timestamp>,
+    /// Why claims were copied without a snapshot. Before version 0.5, all were.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inconsistent_claims: BTreeMap<String, String>,
 }
 
 /// The uids of a PersistentVolume and of its Node.

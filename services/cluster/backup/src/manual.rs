@@ -94,6 +94,9 @@ pub async fn backup(options: &BackupOptions, BackupFlags { to }: BackupFlags) ->
             "this master is stopped: the backup does not include any writes that other masters have accepted since it stopped, and is not recorded in the cluster"
         ),
     }
+    for (claim, reason) in &manifest.inconsistent_claims {
+        warn!(claim, reason, "the copy is not consistent if pods wrote to the volume during the backup");
+    }
     manifest.check_complete().context(location.clone())?;
     Ok(format!("{location}: revision {}, {bytes} bytes; {advice}\n", manifest.revision))
 }

@@ -33,6 +33,7 @@ use crate::{
     peer_directory::{self, DIRECTORY, HeldCopy, SERIES},
     peer_plan::{self, fingerprint, seconds},
     peer_space, recorded, report, sandbox,
+    snapshots::CurrentSnapshot,
     space::{self, Reserve},
     transfer::{CHUNK_TIMEOUT, blocking},
 };
@@ -116,6 +117,27 @@ impl Copier {
         !self.interval.is_zero() && volume.has_directory && volume.node != self.master
     }
 
+    /// In Unix seconds. The volumes of one snapshot are due together.
+    fn due(
+        &self,
+        volume: &Volume,
+        inventory: &Inventory,
+        held: &[HeldCopy],
+        failures: &Failures,
+        now: Timestamp,
+    ) -> u64 {
+        let alone = |volume: &Volume| {
+            let retry = failures.get(&fingerprint(volume)).map_or(0, |failure| failure.retry);
+            peer_plan::due(volume, held, self.interval, now).max(retry)
+        };
+        let own = alone(volume);
+        let group = inventory
+            .claims
+            .values()
+            .filter(|other| volume.snapshot_group.contains(&other.directory) && other.node == volume.node);
+        group.map(alone).fold(own, u64::min)
+    }
+
     /// Prunes and records the copies, and makes those that are due. Returns the time until the next round.
     async fn round(&self, client: &Client, failures: &mut Failures) -> Result<Duration> {
         let (cluster, inventory) = (cluster_id(&self.options.local).await?, Inventory::read(client).await?);
@@ -127,8 +149,7 @@ impl Copier {
             if !self.wants(volume) {
                 continue;
             }
-            let retry = failures.get(&fingerprint(volume)).map_or(0, |failure| failure.retry);
-            let due = peer_plan::due(volume, &held, self.interval, now).max(retry);
+            let due = self.due(volume, &inventory, &held, failures, now);
             if due > seconds(now) {
                 delay = delay.min(Duration::from_secs(due - seconds(now)));
             } else if inventory.ready_nodes.contains(&volume.id.node_uid) {
@@ -137,10 +158,19 @@ impl Copier {
                 delay = delay.min(NODE_POLL_INTERVAL);
             }
         }
-        queue.sort_by_key(|(due, _, volume)| (*due, volume.requested_bytes));
+        queue.sort_by_key(|(due, _, volume)| (*due, volume.snapshot_group.first().cloned(), volume.requested_bytes));
+        let (mut snapshot, mut group, mut time) = (CurrentSnapshot::default(), BTreeSet::<String>::new(), now);
         for (_, claim, volume) in queue {
+            if !group.contains(&volume.directory) {
+                if started.elapsed() > ROUND_TIME {
+                    return Ok(Duration::ZERO);
+                }
+                group.clone_from(&volume.snapshot_group);
+                // Rounded down, so that the copy has every earlier write.
+                time = Timestamp::from_second(Timestamp::now().as_second())?;
+            }
             let (attempted, previous) = (Instant::now(), failures.remove(&fingerprint(&volume)));
-            match self.copy(client, &cluster, &claim, &volume, &held).await {
+            match self.copy(client, &cluster, &claim, &volume, &held, (&mut snapshot, time)).await {
                 Ok(now_held) => held = now_held,
                 Err(error) => {
                     let reason: String =
@@ -155,9 +185,6 @@ impl Copier {
             }
             // The next round records the result.
             delay = Duration::ZERO;
-            if started.elapsed() > ROUND_TIME {
-                break;
-            }
         }
         Ok(delay)
     }
@@ -235,6 +262,7 @@ impl Copier {
         claim: &str,
         volume: &Volume,
         held: &[HeldCopy],
+        (snapshot, time): (&mut CurrentSnapshot, Timestamp),
     ) -> Result<Vec<HeldCopy>> {
         let own = self.clone();
         let scratch = blocking(move || own.scratch()).await?;
@@ -244,11 +272,10 @@ impl Copier {
         let reserve = Reserve::configured(&directory, &self.options)?.raised_by(MARGIN_BYTES_MAX.min(capacity / 20));
         reserve.check(0)?;
         let bytes_max = peer_plan::bytes_max(claim, &volume.id.uid, held, capacity, reserve.room()?);
-        // Rounded down, so that the copy has every earlier write.
-        let time = Timestamp::from_second(Timestamp::now().as_second())?;
         let (archive, time_max) = (unfinished.join(ARCHIVE), COPY_TIMEOUT_MIN.max(self.interval / 2));
         let copied =
-            timeout(time_max, claims::export_one(&self.options.local, volume, &archive, &reserve, bytes_max)).await;
+            timeout(time_max, claims::export_one(&self.options.local, volume, snapshot, &archive, &reserve, bytes_max))
+                .await;
         let copied = copied.context("copying took more than half of --backup-interval: increase the interval")?;
         let checksum = copied.map_err(|error| match error.is::<TooLarge>() {
             true => anyhow!(
@@ -272,6 +299,7 @@ impl Copier {
             files: [(ARCHIVE.to_owned(), checksum)].into(),
             claims: [(claim.to_owned(), ARCHIVE.to_owned())].into(),
             volumes: [(claim.to_owned(), volume.id.clone())].into(),
+            inconsistent_claims: snapshot.inconsistency.iter().map(|why| (claim.to_owned(), why.clone())).collect(),
             ..Manifest::default()
         };
         let suffix: String = volume.id.uid.chars().filter(char::is_ascii_alphanumeric).take(12).collect();

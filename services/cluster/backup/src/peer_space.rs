@@ -4,6 +4,7 @@ use std::{cmp::Reverse, fs, time::Duration};
 
 use anyhow::{Context, Result};
 use forestay_data_dir::shared_directory::PrivateDirectory;
+use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::Holder;
 use proto::forestay::node::v1::{ExportVolumeRequest, volumes_client::VolumesClient};
 use tokio::time::{sleep, timeout};
@@ -50,7 +51,7 @@ pub async fn make_room(
         let is_expendable = match inventory.claims.get(&copy.claim) {
             Some(volume) if volume.id.uid == copy.volume.uid => {
                 inventory.ready_nodes.contains(&volume.id.node_uid)
-                    && matches!(timeout(PROBE_TIMEOUT, has_files(options, volume)).await, Ok(Ok(true)))
+                    && matches!(timeout(PROBE_TIMEOUT, has_files(&options.local, volume)).await, Ok(Ok(true)))
             }
             _ => peer_plan::is_deleted(&copy, inventory),
         };
@@ -75,9 +76,10 @@ async fn is_full(options: &BackupOptions) -> Result<bool> {
 }
 
 /// Reads the start of the volume, because a Ready node may have just failed, or lost its disk.
-async fn has_files(options: &BackupOptions, volume: &Volume) -> Result<bool> {
-    let mut nodes = VolumesClient::new(options.local.channel_as(&Holder::Admin)?);
-    let request = ExportVolumeRequest { node: volume.node.clone(), folder: volume.directory.clone() };
+pub async fn has_files(local: &LocalMachine, volume: &Volume) -> Result<bool> {
+    let mut nodes = VolumesClient::new(local.channel_as(&Holder::Admin)?);
+    let request =
+        ExportVolumeRequest { node: volume.node.clone(), folder: volume.directory.clone(), snapshot: String::new() };
     let (mut chunks, mut archive) = (nodes.export(request).await?.into_inner(), Vec::<u8>::new());
     while let Some(response) = chunks.message().await? {
         archive.extend_from_slice(&response.chunk);

@@ -30,7 +30,7 @@ use tonic::Code;
 use crate::inventory::set_restored;
 
 /// For the API requests before the upload, and for those after it.
-const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
+pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 pub struct Request<'a> {
     pub namespace: &'a str,
@@ -123,7 +123,6 @@ async fn finish(local: &LocalMachine, client: &Client, request: &Request<'_>, pl
     check_source_is_lost(local, client, &volume, request.node).await?;
     if planned.needs_upload || local::node(&volume) != Some(request.node) {
         set_restored(&mut volume);
-        volume_record::discard(&mut volume);
     }
     local::set_existing_location(&mut volume, &planned.target, format!("{}/{}", planned.root, planned.directory));
     volume.meta_mut().annotations.remove(RESTORING_TO_NODE);
@@ -131,7 +130,7 @@ async fn finish(local: &LocalMachine, client: &Client, request: &Request<'_>, pl
     delete_stranded_pods(client, request).await
 }
 
-async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<PersistentVolume> {
+pub async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<PersistentVolume> {
     let claim =
         client.get::<PersistentVolumeClaim>(request.namespace, request.claim).await.context("cannot get the claim")?;
     ensure!(!is_deleting(claim.meta()), "the claim is being deleted: recreate it after the deletion finishes");
@@ -149,7 +148,7 @@ async fn bound_volume(client: &Client, request: &Request<'_>) -> Result<Persiste
 }
 
 /// A backup must not take the place of newer files that are still available.
-async fn check_source_is_lost(
+pub async fn check_source_is_lost(
     local: &LocalMachine,
     client: &Client,
     volume: &PersistentVolume,
@@ -173,7 +172,7 @@ fn is_ready(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
 }
 
-async fn has_directory(local: &LocalMachine, node: &str, name: &str) -> Result<bool> {
+pub async fn has_directory(local: &LocalMachine, node: &str, name: &str) -> Result<bool> {
     let mut nodes = VolumeDirectoriesClient::new(local.channel_as(&Holder::Admin)?);
     let listed = match nodes.list(ListVolumeDirectoriesRequest { node: node.to_owned() }).await {
         Ok(listed) => listed.into_inner().directories,
@@ -189,7 +188,7 @@ async fn has_directory(local: &LocalMachine, node: &str, name: &str) -> Result<b
 }
 
 /// Deletes the claim's pods on other nodes without a grace period, which a lost kubelet would never confirm.
-async fn delete_stranded_pods(client: &Client, request: &Request<'_>) -> Result<String> {
+pub async fn delete_stranded_pods(client: &Client, request: &Request<'_>) -> Result<String> {
     let (mut pods, _) =
         client.list::<Pod>(request.namespace, Selection::default()).await.context("cannot list pods")?;
     pods.retain(|pod| is_scheduled(pod) && !is_terminal(pod) && spec(pod).node_name != request.node);

@@ -14,6 +14,7 @@ use forestay_pki::certificates::Holder;
 use futures::{StreamExt, stream};
 use health::copies::{Copies, RecordedCopy, age};
 use jiff::Timestamp;
+use objects::volume::Layout;
 use proto::forestay::node::v1::{ImportVolumeRequest, volumes_client::VolumesClient};
 use tokio::{fs::File, io::AsyncReadExt, sync::Notify, time::timeout};
 use tracing::warn;
@@ -31,7 +32,7 @@ use crate::{
     options::BackupOptions,
     peer_directory, peer_plan, recorded, relocate,
     remote::Remote,
-    report,
+    report, restore_replicated,
     space::Reserve,
     transfer::blocking,
 };
@@ -287,7 +288,12 @@ async fn import(
         is_sent = true;
         send(local, ImportVolumeRequest { sha256: archive.sha256.into(), ..first }, file.into())
     };
-    let line = if let Some(node) = &flags.to_node {
+    let line = if volume.layout == Layout::Replicated {
+        let node = flags.to_node.as_ref().unwrap_or(&volume.node);
+        _ = timeout(KUBELET_TIMEOUT, kubelets::wait_for(local, node)).await;
+        let request = relocate::Request { namespace, claim: name, node, overwrite: flags.overwrite };
+        Box::pin(restore_replicated::restore(local, request, &volume, upload)).await?
+    } else if let Some(node) = &flags.to_node {
         relocate::relocate(
             local,
             relocate::Request { namespace, claim: name, node, overwrite: flags.overwrite },

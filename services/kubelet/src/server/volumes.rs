@@ -15,7 +15,8 @@ use objects::{pod::is_terminal, volume::claims_of};
 use proto::{
     Kind,
     forestay::node::v1::{
-        ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ImportVolumeResponse, volumes_server::Volumes,
+        ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest, ImportVolumeResponse, SnapshotVolumesRequest,
+        SnapshotVolumesResponse, volumes_server::Volumes,
     },
 };
 use rustix::fs::{statvfs, syncfs};
@@ -26,13 +27,18 @@ use tokio::{
     time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 use tracing::{info, warn};
 
 use super::NodeService;
 use crate::{
     eviction::{Threshold, headroom},
-    volume_data::{VolumeData, images::files_of, import, is_valid_name},
+    volume_data::{
+        VolumeData,
+        images::files_of,
+        import, is_valid_name,
+        snapshots::{self, OpenSnapshot},
+    },
 };
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -40,6 +46,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Each takes a thread. Every master may ask at the same time.
 const EXPORTS_MAX: usize = 8;
+/// A snapshot slows writes down, so it is removed if no export reads it for this long.
+const SNAPSHOT_IDLE_SECONDS_MAX: u32 = 900;
 /// What an import leaves free at least: a store may be on the same disk.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
@@ -55,6 +63,32 @@ pub struct VolumesService {
 #[tonic::async_trait]
 impl Volumes for VolumesService {
     type ExportStream = ReceiverStream<Result<ExportVolumeResponse, Status>>;
+    type SnapshotStream = ReceiverStream<Result<SnapshotVolumesResponse, Status>>;
+
+    async fn snapshot(
+        &self,
+        request: Request<SnapshotVolumesRequest>,
+    ) -> Result<Response<Self::SnapshotStream>, Status> {
+        self.node.authorize(request.extensions())?;
+        let mut entries = Vec::new();
+        for name in &request.get_ref().directories {
+            entries.push(self.folder(name)?);
+        }
+        let busy = |_| Status::aborted("this node is exporting too many volumes: try again later");
+        let permit = self.exports.clone().try_acquire_owned().map_err(busy)?;
+        let (responses, queue) = mpsc::channel(1);
+        let service = self.clone();
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            if let Err(error) = service.hold_snapshot(entries, &responses) {
+                let code =
+                    if error.kind() == io::ErrorKind::ResourceBusy { Code::Aborted } else { Code::FailedPrecondition };
+                // The client may be gone.
+                let _ = responses.try_send(Err(Status::new(code, error.to_string())));
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(queue)))
+    }
 
     async fn export(&self, request: Request<ExportVolumeRequest>) -> Result<Response<Self::ExportStream>, Status> {
         self.node.authorize(request.extensions())?;
@@ -63,11 +97,12 @@ impl Volumes for VolumesService {
             Status::resource_exhausted(format!("this node is already exporting {EXPORTS_MAX} volumes: try again later"))
         };
         let permit = self.exports.clone().try_acquire_owned().map_err(busy)?;
+        let snapshot = request.into_inner().snapshot;
         // The rest stays on disk until the client reads.
         let (responses, queue) = mpsc::channel(2);
         tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            Outgoing { responses, hasher: Sha256::new() }.send_folder(&folder);
+            Outgoing { responses, hasher: Sha256::new() }.send_folder(&folder, &snapshot);
         });
         Ok(Response::new(ReceiverStream::new(queue)))
     }
@@ -118,10 +153,32 @@ impl VolumesService {
         }
     }
 
+    /// Blocks until the client leaves.
+    fn hold_snapshot(
+        &self,
+        entries: Vec<PathBuf>,
+        responses: &mpsc::Sender<Result<SnapshotVolumesResponse, Status>>,
+    ) -> io::Result<()> {
+        let snapshot = OpenSnapshot::take(entries, self.headroom_bytes()?)?;
+        let _ = responses.try_send(Ok(SnapshotVolumesResponse { id: snapshot.id.clone() }));
+        let mut idle_seconds = 0;
+        while idle_seconds < SNAPSHOT_IDLE_SECONDS_MAX
+            && Handle::current().block_on(timeout(Duration::from_secs(1), responses.closed())).is_err()
+        {
+            idle_seconds = if Arc::strong_count(&snapshot) > 1 { 0 } else { idle_seconds + 1 };
+        }
+        Ok(())
+    }
+
+    pub(super) fn headroom_bytes(&self) -> io::Result<u64> {
+        let disk = statvfs(&self.data.root)?;
+        Ok(headroom::bytes(&self.thresholds, disk.f_blocks.saturating_mul(disk.f_frsize)).max(FREE_BYTES_MIN))
+    }
+
     /// Checks that no pod would be evicted for so many more bytes.
     pub(super) fn check_room(&self, needed: u64) -> io::Result<()> {
         let disk = statvfs(&self.data.root)?;
-        let bytes = headroom::bytes(&self.thresholds, disk.f_blocks.saturating_mul(disk.f_frsize)).max(FREE_BYTES_MIN);
+        let bytes = self.headroom_bytes()?;
         let inodes = headroom::inodes(&self.thresholds, disk.f_files);
         if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(needed) || disk.f_ffree < inodes {
             return Err(io::Error::other(format!(
@@ -186,7 +243,10 @@ impl VolumesService {
     }
 }
 
-fn pack(entry: &Path, out: &mut dyn Write) -> io::Result<()> {
+fn pack(entry: &Path, snapshot: &str, out: &mut dyn Write) -> io::Result<()> {
+    if !snapshot.is_empty() {
+        return snapshots::pack(snapshot, entry, out);
+    }
     let directory = files_of(entry)?;
     archive::pack(&directory, out)?;
     // A directory is deleted once an image has replaced it.
@@ -200,9 +260,9 @@ struct Outgoing {
 }
 
 impl Outgoing {
-    fn send_folder(mut self, folder: &Path) {
+    fn send_folder(mut self, folder: &Path, snapshot: &str) {
         let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, &mut self);
-        let packed = pack(folder, &mut buffered).and_then(|()| buffered.flush());
+        let packed = pack(folder, snapshot, &mut buffered).and_then(|()| buffered.flush());
         drop(buffered);
         let last = ExportVolumeResponse { chunk: Bytes::new(), sha256: self.hasher.finalize_reset().to_vec().into() };
         let failed =

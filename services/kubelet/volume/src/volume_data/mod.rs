@@ -24,6 +24,7 @@ mod in_use;
 mod plan;
 mod reconcile;
 mod reset;
+pub mod snapshots;
 mod stranded;
 #[cfg(test)]
 pub(crate) mod tests;

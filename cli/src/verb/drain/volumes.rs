@@ -8,12 +8,13 @@ use objects::{
     meta::has_finalizer,
     phase,
     pod::is_terminal,
-    volume::{Layout, claims_of, local, moves::Move},
+    volume::{claims_of, local, moves::Move},
 };
 use proto::{
     Kind as _,
     k8s::core::v1::{PersistentVolume, Pod},
 };
+use volume_record::State;
 
 use super::{Drain, daemon_set_of};
 use crate::{flags::DryRun, output::Streams, session::Session, verb::volume::relocate::MoveClaims};
@@ -88,9 +89,9 @@ pub(super) async fn move_all(
     tokio::time::timeout(drain.timeout, moving).await.context("timed out; a move that has started continues")?
 }
 
-/// A replicated volume switches to its other copy instead.
+/// A volume with a current second copy switches to it instead.
 fn is_fixed_to(volume: &PersistentVolume, node: &str) -> bool {
-    local::node(volume) == Some(node) && Layout::of(volume) != Layout::Replicated
+    local::node(volume) == Some(node) && volume_record::read(volume).is_none_or(|record| record.state != State::Paired)
 }
 
 async fn list(session: &Session) -> anyhow::Result<Vec<PersistentVolume>> {

@@ -10,7 +10,7 @@ use api_client::{Error, Selection, Target};
 use diagnosis::impact::relocation::obstacle;
 use health::{inventory::Inventory, is_ready};
 use objects::volume::{
-    local,
+    Layout, local,
     moves::{Move, Phase},
 };
 use proto::{
@@ -34,7 +34,7 @@ use group::{Group, group};
 const BUDGET_RETRY_DELAY: Duration = Duration::from_secs(5);
 const SPACE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Move the built-in volumes of claims to another node and restart their pods there; the old files are kept
+/// Move the built-in volumes of claims to another node or class and restart their pods; the old files are kept
 #[derive(Debug, Default, clap::Args)]
 pub struct MoveClaims {
     /// Names of the claims. Other built-in volumes of their pods move with them
@@ -43,6 +43,9 @@ pub struct MoveClaims {
     /// Target node; by default, the node with the least volume data that has room for the files and the pods
     #[arg(long, value_name = "NODE")]
     pub to_node: Option<String>,
+    /// Convert the volumes of the named claims to this class. They stay on their node unless --to-node is set
+    #[arg(long, value_name = "CLASS", value_parser = ["sized", "replicated"])]
+    pub to_class: Option<String>,
     /// Do not ask for confirmation
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub yes: bool,
@@ -50,7 +53,7 @@ pub struct MoveClaims {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub disable_eviction: bool,
     /// Cancel a move that has not switched to the target yet
-    #[arg(long, conflicts_with_all = ["to_node", "disable_eviction"], num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
+    #[arg(long, conflicts_with_all = ["to_node", "to_class", "disable_eviction"], num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub cancel: bool,
 }
 
@@ -72,18 +75,26 @@ impl MoveClaims {
             }
             ensure!(!self.cancel, "claim {claim} is not being moved");
             let (pods, _) = client.list::<Pod>(namespace, Selection::default()).await?;
-            let group = group(&inventory, &pods, namespace, claim)?;
-            if self.to_node.as_ref() == Some(&group.source) {
-                writeln!(streams.out, "persistentvolumeclaim/{claim} is already on node {}", group.source)?;
+            let mut group = group(&inventory, &pods, namespace, claim)?;
+            group.convert(&self.claims, self.layout());
+            let stays = self.wanted_node(&group) == Some(&group.source);
+            if stays {
+                group.keep_converted();
+            }
+            if group.members.is_empty() {
+                let class = self.to_class.as_ref().map(|class| format!("{class} and ")).unwrap_or_default();
+                writeln!(streams.out, "persistentvolumeclaim/{claim} is already {class}on node {}", group.source)?;
                 continue;
             }
-            group.check_pods()?;
+            group.check_pods(stays)?;
             // Claims without pods stay together, because one pod may need them all later.
             let preferred = handled.last().filter(|_| group.pods.is_empty()).map(|last| last.target.as_str());
+            let target = Box::pin(self.choose_target(session, &inventory, &ready, &group, preferred)).await?;
             let record = Move {
                 token: format!("{:08x}", rand::random::<u32>()),
                 source: group.source.clone(),
-                target: Box::pin(self.choose_target(session, &inventory, &ready, &group, preferred)).await?,
+                switchover: group.can_switch_to(&target),
+                target,
                 namespace: namespace.to_owned(),
                 members: group.members.clone(),
                 disable_eviction: self.disable_eviction,
@@ -105,6 +116,14 @@ impl MoveClaims {
         Ok(())
     }
 
+    fn layout(&self) -> Option<Layout> {
+        Layout::ALL.into_iter().find(|layout| self.to_class.as_deref() == Some(layout.class()))
+    }
+
+    fn wanted_node<'a>(&'a self, group: &'a Group) -> Option<&'a String> {
+        self.to_node.as_ref().or(self.to_class.as_ref().map(|_| &group.source))
+    }
+
     /// Follows or cancels the move whose record is on the volume `name`.
     async fn attach(
         &self,
@@ -115,7 +134,8 @@ impl MoveClaims {
     ) -> anyhow::Result<()> {
         let (client, target) = (session.client()?, record.target.clone());
         if !self.cancel {
-            let is_same = self.to_node.as_ref().is_none_or(|wanted| *wanted == target);
+            let is_same = self.to_node.as_ref().is_none_or(|wanted| *wanted == target)
+                && (self.to_class.is_none() || record.members.iter().any(|member| member.layout == self.layout()));
             ensure!(is_same, "the claim is already moving to node {target}: wait, or stop that move with --cancel");
             return progress::follow(&client, name, record, streams).await;
         }
@@ -150,7 +170,7 @@ impl MoveClaims {
             );
         }
         let mut candidates = ready.to_vec();
-        candidates.retain(|node| match &self.to_node {
+        candidates.retain(|node| match self.wanted_node(group) {
             Some(wanted) => node.meta().name == *wanted,
             None => node.meta().name != *source && node.spec.as_ref().is_none_or(|spec| !spec.unschedulable),
         });
@@ -158,7 +178,12 @@ impl MoveClaims {
             let own = inventory.directories().filter(|(name, _)| *name == node.meta().name);
             let used_bytes = own.filter_map(|(_, found)| found.used_bytes).fold(0, u64::saturating_add);
             let is_tainted = node.spec.as_ref().is_some_and(|spec| !spec.taints.is_empty());
-            (is_tainted, preferred != Some(node.meta().name.as_str()), used_bytes)
+            (
+                is_tainted,
+                !group.can_switch_to(&node.meta().name),
+                preferred != Some(node.meta().name.as_str()),
+                used_bytes,
+            )
         });
         let sizes = group.volumes.iter().filter_map(|volume| inventory.directory_of(volume)?.used_bytes);
         let size_bytes = sizes.fold(0, u64::saturating_add);
@@ -171,9 +196,20 @@ impl MoveClaims {
                 reasons.push(format!("{name} is unreachable, or does not provide built-in volumes"));
                 continue;
             }
-            if let Err(why) = check_space(session, name, size_bytes).await {
-                reasons.push(format!("on {name}, {why}"));
-                continue;
+            if !group.can_switch_to(name) {
+                if let Some(why) = group.image_obstacle(node) {
+                    reasons.push(format!("{name} {why}"));
+                    continue;
+                }
+                if let Err(why) = check_space(session, name, size_bytes).await {
+                    reasons.push(format!("on {name}, {why}"));
+                    continue;
+                }
+            }
+            if name == source {
+                let is_open = node.spec.as_ref().is_none_or(|spec| !spec.unschedulable);
+                ensure!(is_open || group.pods.is_empty(), "the pods could not restart on {name}: uncordon it first");
+                return Ok(name.clone());
             }
             let mut moved = group.volumes.clone();
             for (volume, member) in moved.iter_mut().zip(&group.members) {
@@ -185,7 +221,7 @@ impl MoveClaims {
             }
         }
         ensure!(reasons.is_empty(), "cannot move the volumes: {}", reasons.join("; "));
-        match &self.to_node {
+        match self.wanted_node(group) {
             Some(wanted) => bail!("node {wanted} does not exist or is not ready: choose another --to-node"),
             None => bail!("no other node is ready and schedulable: add or uncordon one"),
         }
@@ -193,6 +229,15 @@ impl MoveClaims {
 
     fn confirm(&self, group: &Group, target: &str, streams: &mut Streams<'_>) -> anyhow::Result<()> {
         for member in &group.members {
+            if let Some(layout) = member.layout {
+                writeln!(
+                    streams.out,
+                    "persistentvolumeclaim/{} will become {} on {target}",
+                    member.claim,
+                    layout.class()
+                )?;
+                continue;
+            }
             writeln!(
                 streams.out,
                 "persistentvolumeclaim/{} will move from {} to {target}",

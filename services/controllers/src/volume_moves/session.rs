@@ -15,6 +15,8 @@ pub const ACCOUNT: &str = "system:serviceaccount:kube-system:volume-move-control
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A sync or a measurement of a large volume takes minutes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// For copying all files into their images.
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 pub struct Session {
     node: String,
@@ -44,9 +46,11 @@ impl Session {
     }
 
     pub async fn call(&mut self, request: VolumeMoveRequest) -> Result<VolumeMoveResponse> {
+        let creates_images =
+            request.operation() == Operation::Complete && request.capacity_bytes.iter().any(|bytes| *bytes > 0);
         // If the stream has ended, the response says why.
         let _ = self.requests.send(request).await;
-        self.response(CALL_TIMEOUT).await
+        self.response(if creates_images { IMAGES_TIMEOUT } else { CALL_TIMEOUT }).await
     }
 
     async fn response(&mut self, limit: Duration) -> Result<VolumeMoveResponse> {

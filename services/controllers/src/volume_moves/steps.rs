@@ -11,7 +11,7 @@ use objects::{
     meta::{controller_of, is_deleting},
     pod::{is_terminal, spec},
     volume::{
-        claims_of, local,
+        Layout, PROVISIONED_BY, capacity, claims_of, local,
         moves::{Member, Move, fence_of, set_fence},
     },
 };
@@ -25,6 +25,7 @@ use proto::{
     },
 };
 use tracing::warn;
+use volume_record::State;
 
 use super::{
     plan::{Permanent, Step},
@@ -34,6 +35,7 @@ use super::{
 const POLL: Duration = Duration::from_millis(250);
 /// How long a pod may take to stop, after its grace period.
 const STOP_MARGIN: Duration = Duration::from_secs(60);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(60);
 const CONFLICTS_MAX: usize = 10;
 
 #[derive(Default)]
@@ -55,12 +57,28 @@ impl Executor<'_> {
     pub async fn run(&self, step: Step, sessions: &mut Sessions) -> Result<()> {
         let Move { source, target, .. } = self.record;
         match step {
+            Step::CopyChanges if self.record.switchover => self.switch_over().await,
+            Step::CheckSpace
+            | Step::CopyLive
+            | Step::Seal
+            | Step::Retire
+            | Step::Install
+            | Step::Unseal
+            | Step::Discard
+                if self.record.switchover =>
+            {
+                Ok(())
+            }
+            Step::DeleteLatePods if source == target => Ok(()),
             Step::CheckSpace => self.check_space(sessions).await,
             Step::CopyLive => self.copy(sessions, Operation::ReadLive, Operation::Sync).await,
             Step::Fence => self.fence().await,
             Step::StopPods => self.stop_pods().await,
             Step::Seal => self.open(source, Operation::Seal).await.map(drop),
-            Step::CopyChanges => self.copy(sessions, Operation::ReadSealed, Operation::Complete).await,
+            Step::CopyChanges => {
+                self.copy(sessions, Operation::ReadSealed, Operation::Complete).await?;
+                self.discard_records().await
+            }
             Step::Install => self.open(target, Operation::Install).await.map(drop),
             Step::Switch => self.switch().await,
             Step::DeleteLatePods => {
@@ -99,10 +117,56 @@ impl Executor<'_> {
         Ok(())
     }
 
+    async fn with_capacities(&self, operation: Operation) -> Result<VolumeMoveRequest> {
+        let mut capacity_bytes = Vec::new();
+        for member in &self.record.members {
+            let volume = find::<PersistentVolume>(self.client, &member.volume).await?;
+            let image = volume.filter(|volume| member.layout.unwrap_or_else(|| Layout::of(volume)).is_image());
+            capacity_bytes.push(image.map_or(0, |volume| capacity(&volume).value().unsigned_abs()));
+        }
+        Ok(VolumeMoveRequest { capacity_bytes, ..request(operation) })
+    }
+
+    /// A failover removes the fence, so an intact one shows that the copy is current. No failover can follow this step.
+    async fn discard_records(&self) -> Result<()> {
+        for member in &self.record.members {
+            edit(self.client, &member.volume, &|volume| {
+                if let Some(record) = volume_record::read(volume) {
+                    let is_current = fence_of(volume) == Some(self.record.id().as_str())
+                        && !matches!(record.state, State::Restored | State::Forced);
+                    ensure!(is_current, "volume {} may have a newer copy: see `stay volume list`", member.volume);
+                    volume_record::discard(volume);
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// The change of each volume's owner removes its fence.
+    async fn switch_over(&self) -> Result<()> {
+        let (target, mut waited) = (self.record.target.as_str(), Duration::ZERO);
+        self.edit_fenced(&|volume, _| {
+            if let Some(record) = volume_record::read(volume).filter(|record| record.is_peer(target)) {
+                volume_record::write(volume, &record.with_switchover(true));
+            }
+        })
+        .await?;
+        for Member { volume: name, .. } in &self.record.members {
+            while local::node(&self.client.get::<PersistentVolume>("", name).await?) != Some(target) {
+                ensure!(waited < SWITCHOVER_TIMEOUT, "volume {name} did not switch over: see `stay volume list`");
+                tokio::time::sleep(POLL).await;
+                waited += POLL;
+            }
+        }
+        Ok(())
+    }
+
     async fn check_space(&self, sessions: &mut Sessions) -> Result<()> {
         let mut source = self.open(&self.record.source, Operation::Open).await?;
         let mut target = self.open(&self.record.target, Operation::Open).await?;
-        let size_bytes = source.call(request(Operation::Measure)).await?.size_bytes;
+        let size_bytes = source.call(self.with_capacities(Operation::Measure).await?).await?.size_bytes;
         self.progress.total_bytes.store(size_bytes, Relaxed);
         target.call(VolumeMoveRequest { size_bytes, ..request(Operation::CheckSpace) }).await?;
         *sessions = Some((source, target));
@@ -117,7 +181,7 @@ impl Executor<'_> {
             let write = VolumeMoveRequest { changes: std::mem::take(&mut batch.changes), ..request(Operation::Write) };
             if !batch.more {
                 target.call(write).await?;
-                return target.call(request(finish)).await.map(drop);
+                return target.call(self.with_capacities(finish).await?).await.map(drop);
             }
             batch = futures::future::try_join(source.call(request(Operation::ReadMore)), target.call(write)).await?.0;
         }
@@ -131,11 +195,6 @@ impl Executor<'_> {
                     && fence_of(volume).is_none()
                     && !is_deleting(volume.meta());
                 ensure!(is_unchanged, "volume {} was changed or deleted during the move", member.volume);
-                ensure!(
-                    volume_record::text(volume).is_none(),
-                    "volume {} is replicated and cannot move",
-                    member.volume
-                );
                 set_fence(volume, Some(&self.record.id()));
                 Ok(())
             })
@@ -149,6 +208,10 @@ impl Executor<'_> {
         let root = node.meta().annotations.get(local::FOLDERS).context("the target has no built-in volumes")?;
         self.edit_fenced(&|volume, member| {
             local::set_location(volume, &node, format!("{root}/{}", member.directory));
+            if let Some(layout) = member.layout {
+                volume.meta_mut().annotations.insert(PROVISIONED_BY.to_owned(), layout.provisioner().to_owned());
+                layout.class().clone_into(&mut volume.spec.get_or_insert_default().storage_class_name);
+            }
         })
         .await?;
         // An undo, a restore or an adoption may have removed the fence.

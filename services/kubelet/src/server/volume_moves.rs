@@ -19,7 +19,7 @@ use super::volumes::VolumesService;
 use crate::volume_data::{
     CopyMissing, Handover,
     copy::{Pass, Receiver, Sender, remove_unfinished},
-    images::files_of,
+    images::{Reservation, convert, files_of},
     is_valid_name,
 };
 
@@ -104,8 +104,10 @@ impl Session {
         match Operation::try_from(request.operation).ok().context("unknown operation: upgrade this node")? {
             Operation::Open => {}
             Operation::Measure => {
-                for name in &self.directories {
-                    response.size_bytes += self.volumes.data.measure(name)?;
+                for (index, name) in self.directories.iter().enumerate() {
+                    let capacity_bytes = request.capacity_bytes.get(index).copied().unwrap_or(0);
+                    response.size_bytes =
+                        response.size_bytes.saturating_add(self.volumes.data.measure(name, capacity_bytes)?);
                 }
             }
             Operation::CheckSpace => {
@@ -120,7 +122,10 @@ impl Session {
                 self.receiver.as_mut().context(NO_COPY)?.write(request.changes)?;
             }
             Operation::Sync => self.receiver.as_ref().context(NO_COPY)?.sync()?,
-            Operation::Complete => self.receiver.take().context(NO_COPY)?.complete(&self.directories, &self.id)?,
+            Operation::Complete => {
+                self.receiver.take().context(NO_COPY)?.complete(&self.directories, &self.id)?;
+                self.create_images(request.capacity_bytes)?;
+            }
             Operation::Seal => self.hand_over(Handover::Seal)?,
             Operation::Install => self.hand_over(Handover::Install)?,
             Operation::Retire => self.hand_over(Handover::Retire)?,
@@ -129,6 +134,15 @@ impl Session {
             Operation::RecoverStranded => self.hand_over(Handover::RecoverStranded)?,
         }
         Ok(response)
+    }
+
+    /// Precedes the switch, so that a move whose files do not fit is rolled back.
+    fn create_images(&self, capacities: Vec<u64>) -> anyhow::Result<()> {
+        for (name, capacity_bytes) in self.directories.iter().zip(capacities).filter(|(_, bytes)| *bytes > 0) {
+            let copy = self.volumes.data.root.join(Stage::Incoming.name(name, &self.id));
+            convert(&copy, Reservation { capacity_bytes, headroom_bytes: self.volumes.headroom_bytes()? })?;
+        }
+        Ok(())
     }
 
     fn hand_over(&self, step: Handover) -> anyhow::Result<()> {

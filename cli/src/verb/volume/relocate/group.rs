@@ -5,12 +5,13 @@ use health::inventory::Inventory;
 use objects::{
     meta::{controller_of, is_deleting},
     pod::{is_scheduled, is_terminal},
-    volume::{claims_of, local, moves::Member},
+    volume::{Layout, NodeSupport, capacity, claims_of, local, moves::Member},
 };
 use proto::{
     Kind as _,
-    k8s::core::v1::{PersistentVolume, Pod},
+    k8s::core::v1::{Node, PersistentVolume, Pod},
 };
+use volume_record::State;
 
 #[derive(Debug, Default)]
 pub struct Group {
@@ -37,30 +38,70 @@ pub fn group(inventory: &Inventory, pods: &[Pod], namespace: &str, first: &str) 
         let Some((volume, _, directory)) = volume_of(&claim).filter(|found| is_new && found.1 == source) else {
             continue;
         };
-        ensure!(
-            volume_record::text(volume).is_none(),
-            "claim {claim} is replicated: drain node {source} to switch to its other copy"
-        );
         for pod in others.extract_if(.., |pod| claims_of(pod).iter().any(|used| used.claim == claim)) {
             waiting.extend(claims_of(pod).into_iter().filter(|used| !used.is_ephemeral).map(|used| used.claim));
             group.pods.push(pod.clone());
         }
-        group.members.push(Member { claim, volume: volume.meta().name.clone(), directory: directory.to_owned() });
+        group.members.push(Member {
+            claim,
+            volume: volume.meta().name.clone(),
+            directory: directory.to_owned(),
+            layout: None,
+        });
         group.volumes.push(volume.clone());
     }
     Ok(group)
 }
 
 impl Group {
+    /// Marks those of `claims` that have another layout.
+    pub fn convert(&mut self, claims: &[String], layout: Option<Layout>) {
+        for (member, volume) in self.members.iter_mut().zip(&self.volumes) {
+            member.layout = layout.filter(|layout| claims.contains(&member.claim) && *layout != Layout::of(volume));
+        }
+    }
+
+    /// On the same node, the other volumes need no copy.
+    pub fn keep_converted(&mut self) {
+        self.members.retain(|member| member.layout.is_some());
+        let members = &self.members;
+        self.volumes.retain(|volume| members.iter().any(|member| member.volume == volume.meta().name));
+        self.pods
+            .retain(|pod| claims_of(pod).iter().any(|used| members.iter().any(|member| member.claim == used.claim)));
+    }
+
+    /// Whether `node` has a current copy of every volume, and none is converted.
+    pub fn can_switch_to(&self, node: &str) -> bool {
+        self.members.iter().zip(&self.volumes).all(|(member, volume)| {
+            member.layout.is_none()
+                && volume_record::read(volume)
+                    .is_some_and(|record| record.state == State::Paired && record.is_peer(node))
+        })
+    }
+
+    /// Why `node` cannot hold the images, as a predicate for its name.
+    pub fn image_obstacle(&self, node: &Node) -> Option<String> {
+        let (support, mut bytes) = (NodeSupport::of(node), 0_u64);
+        self.members.iter().zip(&self.volumes).find_map(|(member, volume)| {
+            let layout = member.layout.unwrap_or_else(|| Layout::of(volume));
+            if layout.is_image() {
+                bytes = bytes.saturating_add(capacity(volume).value().unsigned_abs());
+            }
+            NodeSupport::obstacle(support.as_ref(), layout, bytes)
+        })
+    }
+
     /// Fails if stopping a pod would lose it or its volume.
-    pub fn check_pods(&self) -> anyhow::Result<()> {
+    pub fn check_pods(&self, stays: bool) -> anyhow::Result<()> {
         for pod in &self.pods {
             let name = &pod.meta().name;
             match controller_of(pod.meta()) {
                 None if is_scheduled(pod) => {
                     bail!("pod {name} has no controller to replace it: delete it, move the volume, and create it again")
                 }
-                Some(owner) if owner.kind == "DaemonSet" => bail!("pod {name} of a DaemonSet cannot leave its node"),
+                Some(owner) if owner.kind == "DaemonSet" && !stays => {
+                    bail!("pod {name} of a DaemonSet cannot leave its node")
+                }
                 _ => {}
             }
             for used in claims_of(pod).iter().filter(|used| used.is_ephemeral) {
@@ -75,7 +116,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use objects::volume::PROVISIONED_BY;
-    use proto::k8s::core::v1::{Node, PersistentVolumeClaim, Volume};
+    use proto::k8s::core::v1::{PersistentVolumeClaim, Volume};
 
     use super::*;
 
@@ -108,6 +149,6 @@ mod tests {
         let pods = [["b", "c"], ["a", "b"], ["c", "nfs"], ["nfs", "d"]].map(pod);
         let found = group(&inventory, &pods, "", "a").unwrap();
         assert_eq!(Vec::from_iter(found.members.iter().map(|member| member.claim.as_str())), ["a", "b", "c"]);
-        assert!(found.check_pods().unwrap_err().to_string().contains("no controller"));
+        assert!(found.check_pods(false).unwrap_err().to_string().contains("no controller"));
     }
 }

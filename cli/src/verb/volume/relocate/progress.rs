@@ -52,7 +52,11 @@ pub async fn follow(client: &Client, volume: &str, mut record: Move, streams: &m
         bail!("cannot move the volumes from node {source} to {target}: {error}");
     }
     for member in members {
-        writeln!(streams.out, "persistentvolumeclaim/{} moved to node {target}", member.claim)?;
+        let class = member.layout.map(|layout| format!("class {} on ", layout.class())).unwrap_or_default();
+        writeln!(streams.out, "persistentvolumeclaim/{} moved to {class}node {target}", member.claim)?;
+    }
+    if record.switchover {
+        return Ok(());
     }
     Ok(writeln!(streams.err, "Node {source} keeps the old files until you purge them: see `stay volume list`.")?)
 }
@@ -60,6 +64,8 @@ pub async fn follow(client: &Client, volume: &str, mut record: Move, streams: &m
 fn activity(record: &Move) -> String {
     let phase = match record.phase {
         Phase::Pending => "Waiting for the controller, which requires Forestay 0.5 or later",
+        Phase::Copying if record.switchover => "Stopping the pods",
+        Phase::CopyingChanges if record.switchover => "Switching",
         Phase::Copying => "Copying while the pods run",
         Phase::Stopping => "Stopping the pods",
         Phase::CopyingChanges => "Copying the changes",

@@ -77,12 +77,14 @@ impl Member {
     }
 }
 
-/// Gives a record with a free index to each volume that has none.
+/// Gives a record with a free index to each volume that has none, unless a move is replacing its files.
 pub fn create_records(volumes: &[Arc<PersistentVolume>]) -> Vec<Action> {
     let mut used: BTreeSet<u16> =
         volumes.iter().filter_map(|volume| Some(volume_record::read(volume)?.index)).collect();
     let mut actions = Vec::new();
-    for volume in volumes.iter().filter(|volume| volume_record::text(volume).is_none()) {
+    for volume in
+        volumes.iter().filter(|volume| volume_record::text(volume).is_none() && moves::fence_of(volume).is_none())
+    {
         let (meta, Some(owner)) = (volume.meta(), local::node(volume)) else { continue };
         let epoch = format!("{}-{}", meta.uid, meta.resource_version);
         // The lowest free index would often be that of a deleted volume, whose device may still exist.
@@ -105,6 +107,10 @@ pub fn create_records(volumes: &[Arc<PersistentVolume>]) -> Vec<Action> {
 pub fn plan(volumes: &NamespaceVolumes) -> Vec<Action> {
     let (mut actions, mut hosts, now) = (remove_stranded_pods(volumes), volumes.hosts.clone(), volumes.now);
     for group in placement::groups(&volumes.members) {
+        // A move decides where these volumes go.
+        if group.iter().any(|member| moves::fence_of(&member.volume).is_some()) {
+            continue;
+        }
         let owner = placement::owner(&group, &hosts);
         let mut partners = BTreeSet::new();
         for member in &group {
@@ -166,8 +172,7 @@ fn switch_over(member: &Member, owner: Option<&str>, hosts: &[Host]) -> Option<A
     let is_wanted = record.state == State::Paired
         && owner.is_some_and(|owner| record.is_peer(owner))
         && !member.is_in_use()
-        && member.has_ready_owner(hosts)
-        && moves::fence_of(volume).is_none();
+        && member.has_ready_owner(hosts);
     let remark = if is_wanted { "switchover requested" } else { "switchover canceled" };
     (is_wanted != record.switchover).then(|| update(volume, &record.with_switchover(is_wanted), remark.to_owned()))
 }

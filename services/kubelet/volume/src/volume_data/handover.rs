@@ -59,13 +59,23 @@ impl VolumeData {
     }
 
     /// The space that a volume needs on another node. Fails if it cannot be moved. Blocks.
-    pub fn measure(&self, name: &str) -> Result<u64> {
+    ///
+    /// `capacity_bytes` is that of its image there, or 0 for a directory.
+    pub fn measure(&self, name: &str, capacity_bytes: u64) -> Result<u64> {
         let path = self.root.join(name);
         ensure!(is_volume(&path), "{} is missing: run `stay doctor`", path.display());
         check_removable(&path)?;
+        let used = disk_use(&images::files_of(&path)?)?;
+        // An estimate that spares the pods a restart. The copy into the image is the exact check.
+        let needed = used.bytes.saturating_add(used.bytes / 20);
+        ensure!(
+            capacity_bytes == 0 || path.is_file() || needed <= volume_image::file_bytes(capacity_bytes),
+            "the files of {name} do not fit into {} MiB: they need more than {} MiB. Delete some, or increase spec.capacity of the PersistentVolume",
+            capacity_bytes >> 20,
+            needed >> 20
+        );
         // The files arrive as a directory, and are then copied into a new image.
-        let image_bytes = if path.is_file() { path.metadata()?.len() } else { 0 };
-        Ok(disk_use(&images::files_of(&path)?)?.bytes.saturating_add(image_bytes))
+        Ok(used.bytes.saturating_add(capacity_bytes))
     }
 }
 

@@ -40,6 +40,8 @@ pub struct Receiver {
     current: PathBuf,
     /// Opened first, because `syncfs` may omit write errors that precede its descriptor.
     disk: File,
+    /// Whether a file could give privileges to the host's users.
+    has_privileged_files: bool,
 }
 
 /// Removes in the background the incomplete copies that a crash has left. Call it before the first [`Receiver`] exists.
@@ -64,7 +66,13 @@ impl Receiver {
             DirBuilder::new().recursive(true).mode(0o700).create(staging.join(name))?;
         }
         // trusted: a private directory, created above
-        Ok(Self { root: root.to_owned(), current: staging.join(TREE), disk: File::open(&staging)?, staging })
+        Ok(Self {
+            root: root.to_owned(),
+            current: staging.join(TREE),
+            disk: File::open(&staging)?,
+            staging,
+            has_privileged_files: false,
+        })
     }
 
     pub fn write(&mut self, changes: Vec<VolumeChange>) -> Result<()> {
@@ -93,6 +101,10 @@ impl Receiver {
     pub fn complete(self, directories: &[String], id: &str) -> Result<()> {
         ensure!(self.current == self.staging.join(TREE), "the copy is incomplete");
         file_tree::remove(&self.staging.join(FILES))?;
+        if self.has_privileged_files {
+            // The files stay intact for their pods, which do not reach them through this directory.
+            fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
+        }
         self.sync()?;
         for name in directories {
             let copy = self.current.join(name);
@@ -139,6 +151,9 @@ impl Receiver {
 
     fn create(&mut self, entry: &VolumeEntry) -> Result<()> {
         let (kind, mut path) = (FileType::from_raw_mode(entry.mode), self.child(&entry.name)?);
+        self.has_privileged_files |= matches!(kind, FileType::BlockDevice | FileType::CharacterDevice)
+            || (kind == FileType::RegularFile && entry.mode & 0o6000 != 0)
+            || entry.attributes.iter().any(|attribute| attribute.name.starts_with(b"security.capability"));
         match kind {
             FileType::Directory => {
                 ensure!(self.current != self.staging.join(TREE), "the source left a directory that it had not entered");

@@ -5,10 +5,7 @@ use apiserver_request::status_error::Result;
 use objects::{
     meta::add_finalizer,
     phase,
-    volume::{
-        CLAIM_PROTECTION, Layout, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested,
-        volume_class,
-    },
+    volume::{CLAIM_PROTECTION, VOLUME_PROTECTION, claim_class, default_class, has_class, local, requested},
 };
 use proto::k8s::{
     core::v1::{PersistentVolume, PersistentVolumeClaim},
@@ -42,16 +39,7 @@ pub(super) async fn protect_volume(_: &Attempt<'_>, object: &mut dyn AnyObject) 
 
 pub(super) async fn validate_resize(attempt: &Attempt<'_>, object: &dyn AnyObject) -> Result<()> {
     let Some(claim) = object.as_kind::<PersistentVolumeClaim>() else { return Ok(()) };
-    let mut class_name = claim_class(claim).to_owned();
-    let grows = attempt.old_as::<PersistentVolumeClaim>().is_some_and(|old| requested(claim) > requested(old));
-    // A converted claim keeps its class name, so that its manifest still applies.
-    if let Some(spec) = claim.spec.as_ref().filter(|spec| grows && !spec.volume_name.is_empty())
-        && let Some(volume) = attempt.cluster.objects.read::<PersistentVolume>("", &spec.volume_name).await?
-        && Layout::of(&volume).is_image()
-    {
-        volume_class(&volume).clone_into(&mut class_name);
-    }
-    let class = attempt.cluster.cache.get::<StorageClass>("", &class_name);
+    let class = attempt.cluster.cache.get::<StorageClass>("", claim_class(claim));
     let why = attempt.old_as().and_then(|old| forbidden_growth(claim, old, class.as_deref()));
     why.map_or(Ok(()), |why| Err(attempt.forbid(claim, why)))
 }

@@ -70,7 +70,7 @@ impl VolumeData {
         let needed = used.bytes.saturating_add(used.bytes / 20);
         ensure!(
             capacity_bytes == 0 || path.is_file() || needed <= volume_image::file_bytes(capacity_bytes),
-            "the files of {name} do not fit into {} MiB: they need more than {} MiB. Delete some, or increase spec.capacity of the PersistentVolume",
+            "the files of {name} do not fit into {} MiB: they need more than {} MiB. Delete some, or increase the claim's request",
             capacity_bytes >> 20,
             needed >> 20
         );

@@ -110,6 +110,9 @@ fn method(path: &str) -> Option<(Messages, Describe)> {
         "node.v1.Volumes/Export" => {
             one(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ExportVolumeRequest>(sent)?.node)))
         }
+        "node.v1.Volumes/Snapshot" => {
+            one(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::SnapshotVolumesRequest>(sent)?.node)))
+        }
         "node.v1.Volumes/Import" => {
             stream(|_, sent| Ok(of_node(Verb::Create, "proxy", decode::<node::ImportVolumeRequest>(sent)?.node)))
         }

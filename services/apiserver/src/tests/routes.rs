@@ -210,7 +210,9 @@ fn samples(method: &str) -> Vec<(Vec<u8>, &'static str)> {
         "Node/Stats" => (of_node, "get - nodes stats - n1"),
         "Node/ImportImage" => (empty, "post /forestay.node.v1.Node/ImportImage"),
         "Images/List" | "VolumeDirectories/List" => (of_node, "get - nodes proxy - n1"),
-        "Images/Load" | "Volumes/Export" | "Volumes/Import" => (of_node, "create - nodes proxy - n1"),
+        "Images/Load" | "Volumes/Export" | "Volumes/Import" | "Volumes/Snapshot" => {
+            (of_node, "create - nodes proxy - n1")
+        }
         "Images/Remove" | "VolumeDirectories/Purge" => (of_node, "delete - nodes proxy - n1"),
         "VolumeMoves/Session" => (of_node, "create - nodes volumes - n1"),
         "Network/Probe" => {

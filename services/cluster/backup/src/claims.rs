@@ -20,21 +20,19 @@ use tokio::{
     io::AsyncWriteExt,
     time::{Instant, timeout, timeout_at},
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::{
     inventory::{Inventory, Volume},
     manifest::{Manifest, VolumeCopy},
     snapshots::CurrentSnapshot,
     space::Reserve,
-    transfer::{CHUNK_TIMEOUT, blocking},
+    transfer::{CHUNK_TIMEOUT, blocking, refused},
 };
 
 pub const CHUNK_BYTES: usize = 256 << 10;
 /// A copy fails once it is [`CHUNK_TIMEOUT`] behind this rate.
 const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
-/// Nodes choose their error messages, which end up in the manifest.
-const MESSAGE_CHARS_MAX: usize = 600;
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -241,16 +239,6 @@ pub fn verify(folder: &Path, manifest: &Manifest) -> Result<()> {
 fn verify_archive(mut file: std::fs::File) -> Result<()> {
     file.rewind()?;
     Ok(archive::verify(&mut BufReader::with_capacity(CHUNK_BYTES, file))?)
-}
-
-pub fn refused(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow!("the node or the master is running an earlier version: upgrade it"),
-        _ => anyhow!(
-            "{}",
-            status.message().chars().filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect::<String>()
-        ),
-    }
 }
 
 #[cfg(test)]

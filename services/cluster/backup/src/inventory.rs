@@ -11,7 +11,8 @@ use jiff::Timestamp;
 use objects::{
     condition,
     meta::{has_finalizer, key},
-    volume::{Layout, local, requested},
+    pod::is_terminal,
+    volume::{Layout, claims_of, local, requested},
 };
 use proto::{
     Kind,
@@ -19,7 +20,7 @@ use proto::{
 };
 use tokio::time::timeout;
 
-use crate::{manifest::VolumeId, snapshots::join_groups, transfer::CHUNK_TIMEOUT};
+use crate::{manifest::VolumeId, transfer::CHUNK_TIMEOUT};
 
 /// An annotation of a PersistentVolume. Changing it makes the masters copy the volume again.
 const RESTORED_AT: &str = "forestay.dev/restored-at";
@@ -139,4 +140,47 @@ pub async fn record_restore(client: &Client, name: &str) -> Result<()> {
 
 fn is_ready(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
+}
+
+/// Joins the snapshot groups of volumes that share a pod.
+fn join_groups(claims: &mut BTreeMap<String, Volume>, pods: &[Pod]) {
+    for pod in pods.iter().filter(|pod| !is_terminal(pod)) {
+        let mut by_node = BTreeMap::<String, BTreeSet<String>>::new();
+        for used in claims_of(pod) {
+            if let Some(volume) = claims.get(&format!("{}/{}", pod.meta().namespace, used.claim)) {
+                by_node.entry(volume.node.clone()).or_default().extend(volume.snapshot_group.iter().cloned());
+            }
+        }
+        for (node, group) in by_node.into_iter().filter(|(_, group)| group.len() > 1) {
+            for volume in claims.values_mut().filter(|volume| volume.node == node && group.contains(&volume.directory))
+            {
+                volume.snapshot_group.clone_from(&group);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_that_share_pods_share_a_snapshot() {
+        let mut claims = BTreeMap::from(["a", "b", "c", "d", "plain"].map(|name| {
+            let snapshot_group = (name != "plain").then(|| name.to_owned()).into_iter().collect();
+            (format!("/{name}"), Volume { directory: name.into(), snapshot_group, ..Volume::default() })
+        }));
+        let pods = [["a", "b"], ["b", "c"], ["c", "plain"]].map(|names| {
+            let mut pod = Pod::default();
+            for name in names {
+                let mut volume = proto::k8s::core::v1::Volume::default();
+                let source = volume.volume_source.get_or_insert_default();
+                source.persistent_volume_claim.get_or_insert_default().claim_name = name.into();
+                pod.spec.get_or_insert_default().volumes.push(volume);
+            }
+            pod
+        });
+        join_groups(&mut claims, &pods);
+        assert_eq!(Vec::from_iter(claims.values().map(|volume| volume.snapshot_group.len())), [3, 3, 3, 1, 0]);
+    }
 }

@@ -21,7 +21,7 @@ use tracing::warn;
 
 use crate::{
     catalog,
-    claims::{CHUNK_BYTES, refused},
+    claims::CHUNK_BYTES,
     contents::cluster_id,
     copy_choice::{self, Choice},
     flags::{Location, RestoreFlags},
@@ -34,7 +34,7 @@ use crate::{
     remote::Remote,
     report, restore_replicated,
     space::Reserve,
-    transfer::blocking,
+    transfer::{blocking, refused},
 };
 
 /// How long a node may take for a chunk of an import; after the last it syncs its disk and deletes the old files.

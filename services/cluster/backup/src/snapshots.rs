@@ -1,45 +1,22 @@
 //! Copies the sized and replicated volumes of a pod from one snapshot.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::Holder;
-use objects::{pod::is_terminal, volume::claims_of};
-use proto::{
-    Kind,
-    forestay::node::v1::{
-        ExportVolumeRequest, SnapshotVolumesRequest, SnapshotVolumesResponse, volumes_client::VolumesClient,
-    },
-    k8s::core::v1::Pod,
+use proto::forestay::node::v1::{
+    ExportVolumeRequest, SnapshotVolumesRequest, SnapshotVolumesResponse, volumes_client::VolumesClient,
 };
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
-use crate::{claims::refused, inventory::Volume, transfer::CHUNK_TIMEOUT};
+use crate::{
+    inventory::Volume,
+    transfer::{CHUNK_TIMEOUT, refused},
+};
 
 const BUSY_DELAY: Duration = Duration::from_secs(1);
-
-/// Joins the snapshot groups of volumes that share a pod.
-pub fn join_groups(claims: &mut BTreeMap<String, Volume>, pods: &[Pod]) {
-    for pod in pods.iter().filter(|pod| !is_terminal(pod)) {
-        let mut by_node = BTreeMap::<String, BTreeSet<String>>::new();
-        for used in claims_of(pod) {
-            if let Some(volume) = claims.get(&format!("{}/{}", pod.meta().namespace, used.claim)) {
-                by_node.entry(volume.node.clone()).or_default().extend(volume.snapshot_group.iter().cloned());
-            }
-        }
-        for (node, group) in by_node.into_iter().filter(|(_, group)| group.len() > 1) {
-            for volume in claims.values_mut().filter(|volume| volume.node == node && group.contains(&volume.directory))
-            {
-                volume.snapshot_group.clone_from(&group);
-            }
-        }
-    }
-}
 
 /// The snapshot of the group that is being copied. The node removes it when this is dropped.
 #[derive(Default)]
@@ -91,30 +68,5 @@ impl CurrentSnapshot {
             }
             sleep(BUSY_DELAY).await;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn images_that_share_pods_share_a_snapshot() {
-        let mut claims = BTreeMap::from(["a", "b", "c", "d", "plain"].map(|name| {
-            let snapshot_group = (name != "plain").then(|| name.to_owned()).into_iter().collect();
-            (format!("/{name}"), Volume { directory: name.into(), snapshot_group, ..Volume::default() })
-        }));
-        let pods = [["a", "b"], ["b", "c"], ["c", "plain"]].map(|names| {
-            let mut pod = Pod::default();
-            for name in names {
-                let mut volume = proto::k8s::core::v1::Volume::default();
-                let source = volume.volume_source.get_or_insert_default();
-                source.persistent_volume_claim.get_or_insert_default().claim_name = name.into();
-                pod.spec.get_or_insert_default().volumes.push(volume);
-            }
-            pod
-        });
-        join_groups(&mut claims, &pods);
-        assert_eq!(Vec::from_iter(claims.values().map(|volume| volume.snapshot_group.len())), [3, 3, 3, 1, 0]);
     }
 }

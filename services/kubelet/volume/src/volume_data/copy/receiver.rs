@@ -66,13 +66,8 @@ impl Receiver {
             DirBuilder::new().recursive(true).mode(0o700).create(staging.join(name))?;
         }
         // trusted: a private directory, created above
-        Ok(Self {
-            root: root.to_owned(),
-            current: staging.join(TREE),
-            disk: File::open(&staging)?,
-            staging,
-            has_privileged_files: false,
-        })
+        let disk = File::open(&staging)?;
+        Ok(Self { root: root.to_owned(), current: staging.join(TREE), disk, staging, has_privileged_files: false })
     }
 
     pub fn write(&mut self, changes: Vec<VolumeChange>) -> Result<()> {

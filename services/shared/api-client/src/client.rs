@@ -17,7 +17,8 @@ use proto::{
         },
         node::v1::{
             network_client::NetworkClient, node_client::NodeClient, node_history_client::NodeHistoryClient,
-            traffic_client::TrafficClient, volume_moves_client::VolumeMovesClient,
+            traffic_client::TrafficClient,
+            volume_directories_client::VolumeDirectoriesClient, volume_moves_client::VolumeMovesClient,
         },
     },
     k8s::{
@@ -195,6 +196,11 @@ impl Client {
     /// The connection, which also carries requests of the REST API.
     pub(crate) fn channel(&self) -> Channel {
         self.channel.clone()
+    }
+
+    /// A client for the volumes that nodes store, on the same connection.
+    pub fn volume_directories(&self) -> VolumeDirectoriesClient<Channel> {
+        VolumeDirectoriesClient::new(self.channel())
     }
 
     /// A client for logs, commands and ports of pods, on the same connection.

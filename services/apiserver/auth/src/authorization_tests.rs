@@ -183,6 +183,7 @@ const CONTROLLERS: &[(&str, &[(&str, &str)])] = &[
         "persistent-volume-binder",
         &[
             ("create update delete", "persistentvolumes"),
+            ("delete", "pods"),
             ("update", "persistentvolumes/status persistentvolumeclaims persistentvolumeclaims/status"),
         ],
     ),

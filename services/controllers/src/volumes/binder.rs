@@ -237,6 +237,9 @@ fn report(claim: &PersistentVolumeClaim, phase: &str, volume: Option<&Persistent
     let offer = volume.and_then(|volume| volume.spec.clone()).unwrap_or_default();
     let mut status =
         PersistentVolumeClaimStatus { phase: phase.to_owned(), access_modes: offer.access_modes, ..before.clone() };
+    if volume.is_none_or(|volume| local::is_local(volume) && Layout::of(volume) != Layout::Replicated) {
+        status.conditions.retain(|condition| condition.r#type != volume_record::condition::REPLICATED);
+    }
     // Whoever else expands a bound volume reports the new capacity, once the file system has it.
     if let Some(image) = volume.filter(|volume| before.phase == phase && Layout::of(volume).is_image()) {
         request_node_resize(&mut status, capacity(image));

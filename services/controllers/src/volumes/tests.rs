@@ -170,6 +170,7 @@ fn the_volume_is_bound_first_then_the_claim_then_its_status() {
             volume: Arc::new(disk),
             claim: Some(Arc::new(claim)),
             has_lost_node: false,
+            has_ready_peer: false,
             now: now(),
         }),
         expect![[r#"
@@ -407,14 +408,20 @@ fn released(policy: &str, provisioner: Option<&str>) -> volume::Snapshot {
     disk.spec.as_mut().unwrap().persistent_volume_reclaim_policy = policy.into();
     disk.status.as_mut().unwrap().phase = "Released".into();
     disk.meta_mut().annotations.extend(provisioner.map(|name| (PROVISIONED_BY.to_owned(), name.to_owned())));
-    volume::Snapshot { volume: Arc::new(disk), claim: None, has_lost_node: false, now: now() }
+    volume::Snapshot { volume: Arc::new(disk), claim: None, has_lost_node: false, has_ready_peer: false, now: now() }
 }
 
 #[test]
 fn a_released_volume_is_reclaimed_by_its_policy() {
     let (claim, disk) = bound(claim("data", "manual", "1Gi"), disk("disk-a", "manual", "1Gi"));
     check(
-        volume::plan(&volume::Snapshot { volume: Arc::new(disk), claim: None, has_lost_node: false, now: now() }),
+        volume::plan(&volume::Snapshot {
+            volume: Arc::new(disk),
+            claim: None,
+            has_lost_node: false,
+            has_ready_peer: false,
+            now: now(),
+        }),
         expect![[r#"
             status persistentvolume/disk-a Released
         "#]],
@@ -465,7 +472,13 @@ fn a_deleted_volume_waits_for_its_claim_and_its_folder() {
     disk.meta_mut().finalizers.push(local::FOLDER.into());
     let claim = Some(Arc::new(claim));
     check(
-        volume::plan(&volume::Snapshot { volume: Arc::new(disk.clone()), claim, has_lost_node: false, now: now() }),
+        volume::plan(&volume::Snapshot {
+            volume: Arc::new(disk.clone()),
+            claim,
+            has_lost_node: false,
+            has_ready_peer: false,
+            now: now(),
+        }),
         expect![""],
     );
     disk.status.as_mut().unwrap().phase = "Released".into();
@@ -474,6 +487,7 @@ fn a_deleted_volume_waits_for_its_claim_and_its_folder() {
             volume: Arc::new(disk.clone()),
             claim: None,
             has_lost_node: false,
+            has_ready_peer: false,
             now: now(),
         }),
         expect![[r#"
@@ -482,7 +496,13 @@ fn a_deleted_volume_waits_for_its_claim_and_its_folder() {
     );
     disk.meta_mut().finalizers = vec![local::FOLDER.into()];
     let folder_left = |has_lost_node| {
-        volume::plan(&volume::Snapshot { volume: Arc::new(disk.clone()), claim: None, has_lost_node, now: now() })
+        volume::plan(&volume::Snapshot {
+            volume: Arc::new(disk.clone()),
+            claim: None,
+            has_lost_node,
+            has_ready_peer: false,
+            now: now(),
+        })
     };
     check(folder_left(false), expect![""]);
     check(
@@ -541,7 +561,8 @@ fn reserved_volume_needs_the_access_modes_and_volume_mode_of_its_claim() {
     assert!(actions[0].to_string().contains("FailedBinding"), "{actions:?}");
     reserved.spec.as_mut().unwrap().volume_mode = Some("Block".into());
     let (volume, claim) = (Arc::new(reserved), Some(Arc::new(wanted)));
-    let actions = volume::plan(&volume::Snapshot { volume, claim, has_lost_node: false, now: now() });
+    let actions =
+        volume::plan(&volume::Snapshot { volume, claim, has_lost_node: false, has_ready_peer: false, now: now() });
     assert_eq!(actions.iter().filter(|action| action.to_string().contains("VolumeMismatch")).count(), 2);
 }
 

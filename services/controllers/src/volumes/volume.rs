@@ -16,8 +16,9 @@ use proto::{
     Kind,
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus},
 };
+use volume_record::State;
 
-use super::{BY_CLAIM, BY_NODE, claim_ref, index_volumes};
+use super::{BY_CLAIM, BY_NODE, claim_ref, index_volumes, replication::is_ready};
 use crate::time::api_time;
 
 const DELETE: &str = "Delete";
@@ -33,6 +34,8 @@ pub struct Snapshot {
     pub claim: Option<Arc<PersistentVolumeClaim>>,
     /// It is a folder on a node that no longer exists.
     pub has_lost_node: bool,
+    /// The node with its second copy is ready.
+    pub has_ready_peer: bool,
     pub now: Timestamp,
 }
 
@@ -46,15 +49,19 @@ impl Controller for Volumes {
                 let meta = claim.meta();
                 volumes(caches, BY_CLAIM, &format!("{}/{}", meta.namespace, meta.name))
             })
-            // Only that a node comes or goes matters.
-            .map_changes::<Node>(|_, _| true, |caches, node| volumes(caches, BY_NODE, &node.meta().name))
+            .map_changes::<Node>(
+                |old, new| is_ready(old) == is_ready(new),
+                |caches, node| volumes(caches, BY_NODE, &node.meta().name),
+            )
     }
 
     fn observe(&self, caches: &Reflector, key: &Key, now: Timestamp) -> Option<Snapshot> {
         let volume = caches.cache::<PersistentVolume>().get("", &key.name)?;
         let claim = claim_ref(&volume).and_then(|claim| caches.cache().get(&claim.namespace, &claim.name));
         let has_lost_node = local::node(&volume).is_some_and(|node| caches.cache::<Node>().get("", node).is_none());
-        Some(Snapshot { volume, claim, has_lost_node, now })
+        let peer = local::peer(&volume).and_then(|node| caches.cache::<Node>().get("", node));
+        let has_ready_peer = peer.is_some_and(|node| is_ready(&node));
+        Some(Snapshot { volume, claim, has_lost_node, has_ready_peer, now })
     }
 
     fn plan(snapshot: &Snapshot) -> Vec<Action> {
@@ -95,7 +102,7 @@ impl Use {
 }
 
 /// The next step: the phase first, since protection and reclaiming depend on it.
-pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Action> {
+pub fn plan(Snapshot { volume, claim, has_lost_node, has_ready_peer, now }: &Snapshot) -> Vec<Action> {
     let phase = volume.status.as_ref().map_or("", |status| &status.phase);
     let usage = Use::of(volume, claim.as_deref());
     let wanted = match usage {
@@ -117,7 +124,24 @@ pub fn plan(Snapshot { volume, claim, has_lost_node, now }: &Snapshot) -> Vec<Ac
     // The claim of an unneeded volume still exists, so files in that volume must stay.
     let is_surplus = usage == Use::Unneeded && !has_finalizer(volume.meta(), local::FOLDER);
     let is_released = usage == Use::Released || is_surplus;
-    if is_released && !is_deleting(volume.meta()) { reclaim(volume, *now) } else { Vec::new() }
+    if !is_released || is_deleting(volume.meta()) {
+        return Vec::new();
+    }
+    if policy(volume) == DELETE && !has_lost_node && may_have_stale_owner(volume, *has_ready_peer) {
+        let message = "The volume is kept until its copies have connected, because an undo could restore a stale copy. \
+                       To accept that, delete the PersistentVolume";
+        return vec![Action::event(&**volume, WARNING, "DeletionDeferred", message)];
+    }
+    reclaim(volume, *now)
+}
+
+/// An undo restores the last owner's image. An owner that knows its copy to be current soon continues without a lost peer.
+fn may_have_stale_owner(volume: &PersistentVolume, has_ready_peer: bool) -> bool {
+    volume_record::read(volume).is_some_and(|record| match record.state {
+        State::Restored => true,
+        State::Joining | State::Paired => !has_ready_peer,
+        State::New | State::Alone | State::Forced => false,
+    })
 }
 
 /// Warns about a reservation that can never become a binding.

@@ -192,3 +192,21 @@ fn claim_being_provisioned_gets_no_existing_volume() {
     free.spec.get_or_insert_default().storage_class_name = "folders".to_owned();
     assert_eq!(volume_on_n1(&cluster(vec![data], vec![free])), ClaimVolume::Provisioned);
 }
+
+#[test]
+fn images_need_a_node_with_support_and_space_for_all_of_them() {
+    let mut cache = cluster(vec![claim("a", "sized", ""), claim("b", "sized", "")], vec![]);
+    let class = StorageClass {
+        provisioner: "forestay.dev/sized".to_owned(),
+        volume_binding_mode: Some("WaitForFirstConsumer".to_owned()),
+        ..Default::default()
+    };
+    cache.volumes.observe_class("sized", Some(Arc::new(class)));
+    assert!(decide(&cache, user("p", &["a"])).contains("does not support sized volumes"));
+    let mut capable = node("n2").build();
+    let support = objects::volume::NodeSupport { available_bytes: 1 << 30, ..Default::default() };
+    capable.meta_mut().annotations.extend([support.annotation()]);
+    cache.observe_node(&capable);
+    assert_eq!(decide(&cache, user("p", &["a"])), "bind n2");
+    assert!(decide(&cache, user("p", &["a", "b"])).starts_with("0/2"));
+}

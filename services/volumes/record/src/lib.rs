@@ -3,6 +3,8 @@
 //! A client calls [`write()`] with one transition, and updates the volume with its resourceVersion. The API server checks the
 //! transition, and points the path and the node affinity at the owner.
 
+pub mod condition;
+
 use std::collections::BTreeMap;
 
 use objects::{
@@ -86,7 +88,7 @@ pub fn write_in_store(volume: &mut PersistentVolume, record: &Record, cluster_id
 
 /// Whether the second copy is catching up, or is about to.
 pub fn is_resyncing(record: &Record) -> bool {
-    record.state == State::Joining || record.peer_ready
+    record.state == State::Joining || (record.state == State::Alone && record.peer_ready)
 }
 
 fn set(map: &mut BTreeMap<String, String>, key: &str, value: Option<&String>) {

@@ -23,7 +23,8 @@ use objects::{
     volume::{Layout, claims_of, local, volume_class},
 };
 use parking_lot::Mutex;
-use placement::{Host, is_ready};
+use placement::Host;
+pub(super) use placement::is_ready;
 use plan::{Member, NamespaceVolumes};
 use proto::{
     Kind,
@@ -65,7 +66,7 @@ impl Controller for Replication {
     const NAME: &'static str = "volume-replication";
 
     fn watches(&self, watches: Watches) -> Watches {
-        let watches = index_volumes(watches.watch::<PersistentVolume>().watch::<PersistentVolumeClaim>())
+        let watches = index_volumes(watches.watch::<PersistentVolume>())
             .index::<PersistentVolume>(REPLICATED, |volume| {
                 namespace_of(volume).into_iter().flat_map(|namespace| [namespace.to_owned(), ALL.to_owned()]).collect()
             })
@@ -77,6 +78,11 @@ impl Controller for Replication {
                     .into_iter()
                     .chain([Key::new(namespace, COPIES)])
                     .collect()
+            })
+            .map::<PersistentVolumeClaim>(|caches, claim| {
+                let namespace = &claim.meta().namespace;
+                let matters = caches.cache::<PersistentVolume>().count_by_index(REPLICATED, namespace) > 0;
+                matters.then(|| Key::new(namespace, COPIES)).into_iter().collect()
             })
             .map::<StorageClass>(|caches, _| all_namespaces(caches))
             .map_changes::<Node>(is_same_host, |caches, _| all_namespaces(caches));

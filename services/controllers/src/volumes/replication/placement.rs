@@ -13,6 +13,7 @@ use proto::{
     Kind,
     k8s::core::v1::{Node, Pod},
 };
+use volume_record::State;
 
 use super::plan::Member;
 use crate::volumes::provisioner::CandidateNode;
@@ -97,7 +98,10 @@ pub fn owner<'a>(group: &[&'a Member], hosts: &[Host]) -> Option<&'a str> {
     let common = pair.filter(|node| group.iter().all(|member| member.record.copy_of(node).is_some()));
     common.min_by_key(|node| {
         let host = find(hosts, node).filter(|host| host.admits(group));
-        (host.is_none(), !host.is_some_and(|host| host.has_room(group)))
+        // Only a paired volume can change its owner.
+        let is_blocked =
+            group.iter().any(|member| member.record.owner != *node && member.record.state != State::Paired);
+        (is_blocked, host.is_none(), !host.is_some_and(|host| host.has_room(group)))
     })
 }
 

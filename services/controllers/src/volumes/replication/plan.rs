@@ -10,7 +10,7 @@ use api_client::events::WARNING;
 use controller_runtime::Action;
 use jiff::Timestamp;
 use objects::{
-    phase,
+    condition, phase,
     pod::{is_scheduled, spec, status},
     volume::{Layout, capacity, local, moves},
 };
@@ -24,6 +24,7 @@ use proto::{
 use volume_record::{INDEX_COUNT, Record, State};
 
 use super::placement::{self, Host, find, is_ready};
+use crate::time::api_time;
 
 /// Limits how often the pods of a template with `nodeName` are replaced.
 const PENDING_SECONDS_MIN: i64 = 10;
@@ -62,10 +63,11 @@ impl Member {
         self.record.peer.as_deref().is_some_and(|peer| find(hosts, peer).is_none())
     }
 
-    /// While the owner is down, even a stale copy may be the last one.
+    /// While the owner is down, even a stale copy may be the last one. The same holds if the peer is listening and
+    /// the owner does not connect, because the owner's disk may have failed.
     fn needs_peer(&self, hosts: &[Host], now: Timestamp) -> bool {
-        let is_missing =
-            self.record.peer.is_none() || self.has_deleted_peer(hosts) || self.rebuild_at.is_some_and(|at| at <= now);
+        let is_overdue = !self.record.peer_ready && self.rebuild_at.is_some_and(|at| at <= now);
+        let is_missing = self.record.peer.is_none() || self.has_deleted_peer(hosts) || is_overdue;
         is_missing && self.record.can_change_peer() && self.has_ready_owner(hosts)
     }
 
@@ -132,7 +134,17 @@ pub fn plan(volumes: &NamespaceVolumes) -> Vec<Action> {
             }
         }
     }
+    actions.extend(volumes.members.iter().filter_map(|member| report(member, &hosts, now)));
     actions
+}
+
+/// Summarizes the record on the claim.
+fn report(member: &Member, hosts: &[Host], now: Timestamp) -> Option<Action> {
+    let is_up = |node: &str| find(hosts, node).is_some_and(|host| is_ready(&host.site.node));
+    let wanted = volume_record::condition::of_record(&member.record, is_up);
+    let (mut claim, remark) = (member.claim.as_deref()?.clone(), wanted.reason.clone());
+    let status = claim.status.as_mut().filter(|status| status.phase == phase::claim::BOUND)?;
+    condition::set(&mut status.conditions, wanted, api_time(now)).then(|| Action::update_status(&claim).remark(remark))
 }
 
 /// Only the owner can write, so a replacement need not wait until a pod elsewhere is known to have stopped.

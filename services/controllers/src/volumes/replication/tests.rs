@@ -131,3 +131,54 @@ fn an_absent_copy_is_replaced_when_due_unless_the_owner_is_down() {
     node(&mut cluster, 0).status = None;
     assert!(written(&cluster).is_empty());
 }
+
+#[test]
+fn paired_volumes_follow_one_that_has_failed_over() {
+    let cluster = cluster(&[paired(), paired().claimed("b")], &pod("db-0", &[]));
+    assert_eq!(written(&cluster), [paired().with_switchover(true)]);
+}
+
+#[test]
+fn a_listening_peer_is_kept_while_the_owner_fails_to_connect() {
+    let mut cluster = cluster(&[paired().claimed("a").with_peer_ready()], &on_a());
+    cluster.members[0].rebuild_at = Some(now());
+    assert!(written(&cluster).is_empty());
+}
+
+#[test]
+fn the_claim_reports_each_change_once() {
+    let (mut cluster, mut claim) = (cluster(&[paired()], &on_a()), PersistentVolumeClaim::default());
+    claim.status.get_or_insert_default().phase = phase::claim::BOUND.into();
+    cluster.members[0].claim = Some(Arc::new(claim));
+    for reason in ["Paired", "Waiting"] {
+        let Some(Action::UpdateStatus(write)) = plan::plan(&cluster).pop() else { panic!("{reason} is not reported") };
+        let claim: PersistentVolumeClaim = write.object.decode_as().unwrap();
+        assert_eq!(volume_record::condition::of_claim(&claim).unwrap().reason, reason);
+        cluster.members[0].claim = Some(Arc::new(claim));
+        assert!(plan::plan(&cluster).is_empty());
+        node(&mut cluster, 0).status = None;
+    }
+}
+
+#[test]
+fn a_released_volume_is_kept_while_its_owner_may_be_stale() {
+    let is_deleted = |record: Record, has_ready_peer: bool| {
+        let mut released = volume("data");
+        volume_record::write(&mut released, &record);
+        released.meta_mut().finalizers.push(objects::volume::VOLUME_PROTECTION.into());
+        released.status.get_or_insert_default().phase = phase::volume::RELEASED.into();
+        let spec = released.spec.get_or_insert_default();
+        spec.persistent_volume_reclaim_policy = "Delete".into();
+        spec.claim_ref.get_or_insert_default().uid = "deleted".into();
+        let snapshot = crate::volumes::volume::Snapshot {
+            volume: Arc::new(released),
+            claim: None,
+            has_lost_node: false,
+            has_ready_peer,
+            now: now(),
+        };
+        matches!(crate::volumes::volume::plan(&snapshot)[..], [Action::Delete(_)])
+    };
+    assert!(is_deleted(paired(), true) && is_deleted(paired().claimed("a"), false));
+    assert!(!is_deleted(paired(), false) && !is_deleted(paired().restored("next"), true));
+}

@@ -4,8 +4,12 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use api_client::Selection;
+use health::is_ready;
 use objects::volume::local;
-use proto::{Kind as _, k8s::core::v1::PersistentVolume};
+use proto::{
+    Kind as _,
+    k8s::core::v1::{Node, PersistentVolume},
+};
 use volume_record::{Record, State, is_resyncing};
 
 use crate::{output::Streams, session::Session};
@@ -24,7 +28,8 @@ pub(super) async fn wait_for_resync(
     let (mut waited, mut printed) = (Duration::ZERO, String::new());
     loop {
         let names = names(&owned_by(session, node).await?, is_resyncing);
-        if names.is_empty() {
+        // A resync cannot finish while its source is down.
+        if names.is_empty() || !is_ready(&session.client()?.get::<Node>("", node).await?) {
             return Ok(());
         }
         ensure!(

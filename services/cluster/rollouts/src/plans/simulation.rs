@@ -75,6 +75,7 @@ pub struct ClusterState {
     /// With the number of the write at which it happens.
     pub fault: Option<(usize, Fault)>,
     pub writes: usize,
+    pub resyncing_volumes: Vec<String>,
     progress: Progress,
     has_crashed: bool,
     elapsed: Duration,
@@ -114,6 +115,7 @@ impl Simulation {
             leader: 0,
             fault: None,
             writes: 0,
+            resyncing_volumes: Vec::new(),
             progress,
             has_crashed: false,
             elapsed,
@@ -405,6 +407,10 @@ impl Cluster for Master {
 
     async fn probe_voters(&self) -> Result<(usize, Vec<String>), Status> {
         Ok((VOTERS, self.offline(VOTERS)))
+    }
+
+    async fn resyncing_volumes(&self) -> Vec<String> {
+        self.world.lock().resyncing_volumes.clone()
     }
 
     async fn perform(&self, proposal: Box<Proposal>) -> Result<(), Status> {

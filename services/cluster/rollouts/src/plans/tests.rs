@@ -56,6 +56,19 @@ async fn idle_cluster_writes_nothing() {
 }
 
 #[tokio::test]
+async fn upgrade_waits_for_a_resync_but_meets_its_deadline() {
+    let mut cluster = running_for(&RollingUpgrade, 0).await.unwrap();
+    cluster.world.lock().resyncing_volumes.push("data".to_owned());
+    for _ in 0..20 {
+        cluster.round().await;
+    }
+    assert!(cluster.is_running().await);
+    assert!(cluster.world.lock().machines.iter().all(|machine| machine.build == 0));
+    cluster.finish().await;
+    assert!(cluster.world.lock().machines.iter().all(|machine| machine.build != 0));
+}
+
+#[tokio::test]
 async fn crash_or_repetition_of_any_step_does_not_change_the_result() {
     for &operation in OPERATIONS {
         let mut undisturbed = running_for(operation, 0).await.unwrap();

@@ -174,6 +174,13 @@ pub fn step(upgrade: &Upgrade, observed: &Observed) -> Upgrade {
     next
 }
 
+/// Whether the upgrade may still wait for volumes. Waiting until its deadline would roll it back.
+pub fn has_spare_time(upgrade: &Upgrade, now: i64) -> bool {
+    let machines = u32::try_from(upgrade.machines.len()).unwrap_or(u32::MAX);
+    let deadline = duration_max(&upgrade.spec.clone().unwrap_or_default(), machines);
+    now.abs_diff(upgrade.started) < deadline.as_secs() / 2
+}
+
 pub fn is_overdue(upgrade: &Upgrade, waited: Duration) -> bool {
     waited
         > Duration::from_secs(upgrade.spec.as_ref().map_or(0, |spec| spec.timeout_seconds.into())) + RESTART_ALLOWANCE

@@ -80,7 +80,8 @@ impl Operation<dyn Machines> for RollingUpgrade {
         match plan::step(&upgrade, &observed) {
             next if next == upgrade => Next::Wait([observed.problems, awaited(&upgrade)].concat()),
             next => {
-                if next.switched > upgrade.switched && view.awaits_resyncs() {
+                if next.switched > upgrade.switched && view.awaits_resyncs() && plan::has_spare_time(&upgrade, view.now)
+                {
                     let volumes = machines.resyncing_volumes().await;
                     if !volumes.is_empty() {
                         return Next::Wait(volumes.iter().map(|name| format!("volume {name} is resyncing")).collect());

@@ -14,7 +14,7 @@ use objects::{
 use proto::{
     Kind as _,
     forestay::node::v1::{
-        ListVolumeDirectoriesRequest, ListVolumeDirectoriesResponse, VolumeDirectory,
+        ListVolumeDirectoriesRequest, ListVolumeDirectoriesResponse, VolumeCopy, VolumeDirectory,
         volume_directories_client::VolumeDirectoriesClient,
     },
     k8s::core::v1::{Node, PersistentVolume, PersistentVolumeClaim},
@@ -82,9 +82,15 @@ impl Inventory {
     /// The volume that uses a directory. It may be a `local` volume that a user wrote.
     pub fn volume_in(&self, node: &str, directory: &VolumeDirectory) -> Option<&PersistentVolume> {
         let uses = |volume: &&PersistentVolume| {
-            local::directory(volume) == Some(&directory.name) && local::node(volume).is_none_or(|own| own == node)
+            local::directory(volume) == Some(&directory.name)
+                && (local::node(volume).is_none_or(|own| own == node) || local::peer(volume) == Some(node))
         };
         self.volumes.iter().find(uses).filter(|_| directory.deleted_seconds.is_none())
+    }
+
+    /// What a node reports about its copy of a replicated volume.
+    pub fn copy_on(&self, node: &str, volume: &PersistentVolume) -> Option<&VolumeCopy> {
+        self.nodes.get(node)?.as_ref().ok()?.copies.iter().find(|copy| copy.volume == volume.meta().name)
     }
 
     /// The moves in progress, each with the volume that holds its record.
@@ -131,4 +137,12 @@ pub fn full_name(claim: &PersistentVolumeClaim) -> String {
 /// Disk usage, rounded up.
 pub fn size(directory: &VolumeDirectory) -> String {
     directory.used_bytes.map_or_else(|| "unmeasured".to_owned(), |bytes| format!("{}Mi", bytes.div_ceil(1 << 20)))
+}
+
+/// One line, without the control characters that a node could send.
+pub fn copy_status(copy: &VolumeCopy) -> String {
+    let progress = copy.resync_percent.map(|percent| format!("resync {percent}% done"));
+    let frozen = if copy.frozen { "writes suspended" } else { "" };
+    let parts = [copy.disk.as_str(), frozen, progress.as_deref().unwrap_or(&copy.waiting), copy.error.as_str()];
+    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(", ").replace(char::is_control, " ")
 }

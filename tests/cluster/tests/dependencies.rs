@@ -180,7 +180,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "controllers",
         &["api-client", "controller-runtime", "objects", "process-runtime", "proto", "user-time", "volume-record"],
     ),
-    ("health", &["api-client", "objects", "process-runtime", "proto", "shell-command"]),
+    ("health", &["api-client", "objects", "process-runtime", "proto", "shell-command", "volume-record"]),
     ("kubelet-history", &["files", "kubelet-host", "objects", "proto"]),
     (
         "forestay-notifications",

@@ -6,7 +6,7 @@ use objects::{
     meta::key,
     pod::{is_live, is_scheduled, spec, status},
     reason::{ERR_IMAGE_NEVER_PULL, ERR_IMAGE_PULL, IMAGE_PULL_BACK_OFF},
-    volume::{claims_of, local},
+    volume::{Layout, claims_of, local},
 };
 use proto::{Kind as _, k8s::core::v1::Pod};
 use shell_command::command;
@@ -25,24 +25,26 @@ impl Cluster {
         let inventory = &self.examined.volumes;
         let located = inventory.volumes.iter().filter_map(|volume| {
             let node = local::node(volume).filter(|node| cordoned.contains(node))?;
-            Some((key(inventory.claim_of(volume)?.meta()), node))
+            Some((key(inventory.claim_of(volume)?.meta()), (node, Layout::of(volume))))
         });
-        let claims: BTreeMap<String, &str> = located.collect();
+        let claims: BTreeMap<String, (&str, Layout)> = located.collect();
         let pending = pods().filter(|pod| !is_scheduled(pod)).filter_map(|pod| of_volume(pod, &claims));
         pending.take(PODS_MAX).chain(pods().filter_map(of_image).take(PODS_MAX)).collect()
     }
 }
 
 /// `claims` has the cordoned node of each claim that is on one.
-fn of_volume(pod: &Pod, claims: &BTreeMap<String, &str>) -> Option<Problem> {
+fn of_volume(pod: &Pod, claims: &BTreeMap<String, (&str, Layout)>) -> Option<Problem> {
     let namespace = &pod.meta().namespace;
     claims_of(pod).into_iter().find_map(|used| {
-        let node = *claims.get(&format!("{namespace}/{}", used.claim))?;
+        let (node, layout) = *claims.get(&format!("{namespace}/{}", used.claim))?;
         let uncordon = command!("stay uncordon {}", node);
         let relocate = command!("stay volume move {} -n {} --to-node NODE", used.claim, namespace);
         Some(warning(
             format!("pod {} is pending: its volume is on node {node}, which is cordoned", key(pod.meta())),
-            format!("run `{uncordon}`, or move the volume with `{relocate}`"),
+            if layout == Layout::Replicated {
+format!("run `{uncordon}`, or check with `stay volume list` that its other copy is up to date on a node that can run the pod")
+} else { format!("run `{uncordon}`, or move the volume with `{relocate}`") },
         ))
     })
 }
@@ -85,8 +87,8 @@ mod tests {
             "data".into();
         pod.spec.get_or_insert_default().volumes.push(volume);
         pod.meta_mut().namespace = "shop".into();
-        assert_eq!(of_volume(&pod, &[("other/data".to_owned(), "w1")].into()), None);
-        let problem = of_volume(&pod, &[("shop/data".to_owned(), "w1")].into()).unwrap();
+        assert_eq!(of_volume(&pod, &[("other/data".to_owned(), ("w1", Layout::Directory))].into()), None);
+        let problem = of_volume(&pod, &[("shop/data".to_owned(), ("w1", Layout::Directory))].into()).unwrap();
         assert!(problem.remedy.starts_with("run `stay uncordon w1`"));
     }
 }

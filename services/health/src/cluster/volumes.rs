@@ -3,6 +3,7 @@
 //! The first command of each remedy deletes no files.
 
 mod displaced;
+mod replicas;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -11,7 +12,7 @@ use objects::{
     annotation::RESTORE_VOLUME,
     meta::{has_finalizer, is_deleting},
     phase,
-    volume::{capacity, local},
+    volume::{Layout, capacity, local},
 };
 use proto::{
     Kind as _,
@@ -35,12 +36,14 @@ pub fn check(cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     orphans.retain(|(node, found)| found.deleted_seconds.is_none() && inventory.volume_in(node, found).is_none());
     let mut problems = Vec::new();
     for claim in &inventory.claims {
-        if let Some(problem) = displaced::check(inventory, claim, &mut orphans) {
+        let displaced = displaced::check(inventory, claim, &mut orphans);
+        if let Some(problem) = displaced.or_else(|| replicas::check(cluster, claim, &mut orphans)) {
             problems.push(problem);
             continue;
         }
         problems.extend(match inventory.volume_of(claim) {
             Some(volume) => match inventory.directory_of(volume) {
+                Some(_) if Layout::of(volume).is_image() => None,
                 Some(directory) => over_size(claim, volume, directory),
                 None if is_deleting(claim.meta()) => None,
                 None => unavailable(cluster, claim, volume, &mut orphans, now),
@@ -217,7 +220,7 @@ mod tests {
     };
     use proto::forestay::{
         cluster::v1::{Disk, Machine},
-        node::v1::ListVolumeDirectoriesResponse,
+        node::v1::{ListVolumeDirectoriesResponse, VolumeCopy},
     };
 
     use super::*;
@@ -274,6 +277,29 @@ mod tests {
         assert!(!found.contains("restore") && !found.contains("mkdir"), "{found}");
         let found = report(&cluster(&[("db", "w1")], &[("shop_db_pv", 1), ("shop_db_pv.stranded", 1)]));
         assert!(found.contains("stranded in") && found.contains("--replace"), "{found}");
+    }
+
+    #[test]
+    fn second_copy_is_reported_by_its_state_and_never_as_an_orphan() {
+        let joining = volume_record::Record::new("epoch", 0, "w2", 1).with_peer(Some("w1")).joining();
+        let found = |record: &volume_record::Record, has_owner: bool| {
+            let mut cluster = cluster(&[("db", "w2")], &[("shop_db_pv", 11)]);
+            let mut owner = cluster.nodes[0].clone();
+            owner.meta_mut().name = "w2".into();
+            cluster.nodes.extend(has_owner.then_some(owner));
+            let inventory = &mut cluster.examined.volumes;
+            let volume = &mut inventory.volumes[0];
+            volume.meta_mut().annotations.insert(PROVISIONED_BY.into(), Layout::Replicated.provisioner().into());
+            volume_record::write(volume, record);
+            let listed = inventory.nodes.get_mut("w1").unwrap().as_mut().unwrap();
+            listed.copies.push(VolumeCopy { resync_percent: Some(40), ..Default::default() });
+            report(&cluster)
+        };
+        assert_eq!(found(&joining.paired(), true), "");
+        assert!(found(&joining, true).contains("resyncing from w2; w1 reports: resync 40% done"));
+        let lost = found(&joining.claimed("w2"), false);
+        assert!(lost.contains("`stay volume promote db -n shop --node w1`"), "{lost}");
+        assert!(!lost.contains("adopt") && !lost.contains("purge"), "{lost}");
     }
 
     #[test]

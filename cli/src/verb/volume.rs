@@ -1,13 +1,14 @@
 //! `stay volume`: the directories of built-in volumes on the nodes.
 
 mod adopt;
+mod promote;
 pub mod relocate;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use api_client::{Error, Selection};
 use health::{
     copies::Copies,
-    inventory::{Inventory, full_name, size},
+    inventory::{Inventory, copy_status, full_name, size},
 };
 use jiff::Timestamp;
 use objects::volume::local;
@@ -17,7 +18,7 @@ use proto::{
     forestay::node::v1::{
         PurgeVolumeDirectoryRequest, VolumeDirectory, VolumeMoveRequest, volume_move_request::Operation,
     },
-    k8s::core::v1::Node,
+    k8s::core::v1::{Node, PersistentVolume},
 };
 
 use crate::{
@@ -40,6 +41,7 @@ pub enum VolumeAction {
     List,
     Move(relocate::MoveClaims),
     Adopt(adopt::Adopt),
+    Promote(promote::Promote),
     Purge(Purge),
 }
 
@@ -68,6 +70,7 @@ impl Volume {
             VolumeAction::List => list(session, streams).await,
             VolumeAction::Move(claims) => Box::pin(claims.run(session, &session.namespace(), streams)).await,
             VolumeAction::Adopt(adopt) => Box::pin(adopt.run(session, streams)).await,
+            VolumeAction::Promote(promote) => Box::pin(promote.run(session, streams)).await,
             VolumeAction::Purge(purge) => purge.run(session, streams).await,
         }
     }
@@ -129,6 +132,7 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
                 (None, None) => "Orphaned".to_owned(),
             },
             (None, Some(volume)) => match inventory.claim_of(volume) {
+                Some(claim) if local::peer(volume) == Some(node) => format!("Second copy of {}", full_name(claim)),
                 Some(claim) => format!("Bound to {}", full_name(claim)),
                 None => format!("Unbound volume {}", volume.meta().name),
             },
@@ -145,6 +149,12 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
         }
     }
     columns::print(streams.out, &rows)?;
+    let mut rows = vec![["CLAIM", "STATE", "NODE", "ROLE", "COPY"].map(str::to_owned).to_vec()];
+    rows.extend(inventory.volumes.iter().flat_map(|volume| replica_rows(&inventory, volume)));
+    if rows.len() > 1 {
+        writeln!(streams.out)?;
+        columns::print(streams.out, &rows)?;
+    }
     let mut failures = Failures::default();
     for (node, listed) in &inventory.nodes {
         if let Err(why) = listed {
@@ -152,6 +162,17 @@ async fn list(session: &Session, streams: &mut Streams<'_>) -> anyhow::Result<()
         }
     }
     failures.into_result()
+}
+
+/// One row for each copy of a replicated volume, including those on nodes that did not respond.
+fn replica_rows(inventory: &Inventory, volume: &PersistentVolume) -> Vec<Vec<String>> {
+    let Some(record) = volume_record::read(volume) else { return Vec::new() };
+    let name = inventory.claim_of(volume).map_or_else(|| format!("<volume {}>", volume.meta().name), full_name);
+    let row = |(node, role): (&str, &str)| {
+        let status = inventory.copy_on(node, volume).map_or_else(|| "<unknown>".to_owned(), copy_status);
+        vec![name.clone(), record.state.to_string(), node.to_owned(), role.to_owned(), status]
+    };
+    local::holders(volume).zip(["Primary", "Secondary"]).map(row).collect()
 }
 
 impl Purge {

@@ -8,7 +8,7 @@ use objects::{
     meta::{controller_of, has_finalizer, is_deleting},
     pod::{is_scheduled, is_terminal, spec},
     resources::Amount,
-    volume::{FILESYSTEM, PROVISIONED_BY, STORAGE, claim_class, claims_of, local, requested},
+    volume::{FILESYSTEM, Layout, PROVISIONED_BY, STORAGE, claim_class, claims_of, local, requested},
 };
 use proto::{
     Kind as _,
@@ -89,6 +89,12 @@ impl Adopt {
         );
         match inventory.volume_in(&self.location.node, directory) {
             None => {}
+            // Adoption discards the record, so it could activate a stale copy.
+            Some(owner) if local::peer(owner).is_some() => bail!(
+                "directory {} is a copy of the replicated volume {}: see `stay volume promote --help`",
+                directory.name,
+                owner.meta().name
+            ),
             owner if owner == current => return Ok(()),
             Some(owner) => {
                 bail!("directory {} is not orphaned: volume {} is using it", directory.name, owner.meta().name)
@@ -96,7 +102,9 @@ impl Adopt {
         }
         let may_have_files = current.is_some_and(|volume| {
             let is_unknown = local::node(volume).and_then(|node| inventory.nodes.get(node)).is_some_and(Result::is_err);
-            inventory.directory_of(volume).is_some() || is_unknown && has_finalizer(volume.meta(), local::FOLDER)
+            inventory.directory_of(volume).is_some()
+                || local::peer(volume).is_some()
+                || is_unknown && has_finalizer(volume.meta(), local::FOLDER)
         });
         ensure!(
             self.replace || !may_have_files,
@@ -142,7 +150,8 @@ async fn new_volume(client: &Client, claim: &PersistentVolumeClaim) -> anyhow::R
     let meta = volume.meta_mut();
     // Provisioners use the same name, so at most one volume is created for the claim.
     meta.name = if wanted.volume_name.is_empty() { format!("pvc-{}", claim.meta().uid) } else { wanted.volume_name };
-    meta.annotations.insert(PROVISIONED_BY.to_owned(), local::PROVISIONER.to_owned());
+    let layout = class.as_ref().and_then(|class| Layout::of_provisioner(&class.provisioner)).unwrap_or_default();
+    meta.annotations.insert(PROVISIONED_BY.to_owned(), layout.provisioner().to_owned());
     let spec = volume.spec.get_or_insert_default();
     spec.capacity.insert(STORAGE.to_owned(), requested(claim).quantity());
     spec.access_modes = wanted.access_modes;

@@ -276,7 +276,7 @@ declare namespace K8s {
 
   interface Claim extends Any {
     spec?: { storageClassName?: string; volumeName?: string; resources?: { requests?: Quantities } };
-    status?: { phase?: string };
+    status?: { phase?: string; conditions?: { type: string; message?: string }[] };
   }
 
   interface Autoscaler extends Any {

@@ -23,6 +23,7 @@ use shell_command::command;
 use crate::{
     finalizer,
     remedies::{self, argument},
+    replication,
     report::ObjectRef,
     scheduling,
     snapshot::{Found, Snapshot},
@@ -51,7 +52,9 @@ pub fn explain(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut S
     match status.phase.as_str() {
         phase::claim::BOUND => {
             steps.ok(object, format!("is bound to the volume {}", spec.volume_name));
-            return over_size(snapshot, &claim.meta().namespace, name, steps);
+            return replication::of_claim(claim, steps)
+                .or_else(|| over_size(snapshot, &claim.meta().namespace, name, steps))
+                .or_else(|| replication::resync(snapshot, claim));
         }
         phase::claim::LOST => {
             steps.problem(object.clone(), format!("its volume {} no longer exists", spec.volume_name));
@@ -248,12 +251,23 @@ fn by_event(snapshot: &Snapshot, claim: &PersistentVolumeClaim, steps: &mut Step
     .advise("If the provisioner is not installed, recreate the claim with another StorageClass")
 }
 
+fn is_deletion_deferred(volume: &PersistentVolume) -> bool {
+    volume_record::text(volume).is_some()
+        && volume.spec.as_ref().is_some_and(|spec| spec.persistent_volume_reclaim_policy == "Delete")
+}
+
 /// Why a volume is not in use.
 pub fn explain_volume(_: &Snapshot, volume: &PersistentVolume, steps: &mut Steps) -> Option<Cause> {
     let (object, name) = (ObjectRef::of(volume), &volume.meta().name);
     let owner = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone()).unwrap_or_default();
     let owner = format!("{}/{}", owner.namespace, owner.name);
     match phase(volume) {
+        phase::volume::RELEASED if is_deletion_deferred(volume) => {
+            steps.problem(object, format!("its claim {owner} was deleted"));
+            let text =
+                format!("The volume {name:?} is kept until its copies have connected, because one may be stale.");
+            Some(Cause::new(text).run("Bring the nodes with its copies online. To find them, run", "stay volume list"))
+        }
         phase::volume::RELEASED => {
             steps.problem(object, format!("its claim {owner} was deleted, and its data was kept"));
             let text = "but the reclaim policy retained its data, so no other claim can use the volume";

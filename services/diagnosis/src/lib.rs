@@ -52,6 +52,7 @@ pub mod readiness;
 pub mod recoverable;
 mod refusal;
 mod remedies;
+mod replication;
 mod report;
 mod requests;
 pub mod route;

@@ -18,6 +18,7 @@ use shell_command::command;
 use crate::{
     claim, configuration,
     remedies::{self, argument},
+    replication,
     report::ObjectRef,
     snapshot::{Found, Snapshot, last_seen},
     steps::{Cause, Steps, quoted},
@@ -48,6 +49,9 @@ pub fn explain(snapshot: &Snapshot, pod: &Pod, message: &str, steps: &mut Steps)
     if is_sandbox {
         return Cause::new(format!("{node} cannot create the sandbox for {object}: {why}."))
             .run("Check the node", command!("stay why node/{}", node));
+    }
+    if let Some(cause) = replication::of_pod(snapshot, pod, volume_record::condition::PEER_NOT_READY, steps) {
+        return cause;
     }
     let others = users_elsewhere(snapshot, pod);
     if let Some(other) = others.first() {

@@ -127,10 +127,10 @@ fn silent(snapshot: &Snapshot, object: ObjectRef, ready: Option<&NodeCondition>,
         .run("Then remove the node", delete)
 }
 
-/// The claims whose built-in volumes are on a node, as `NAMESPACE/NAME`. None if volumes cannot be read.
+/// The claims whose built-in volumes are only on this node, as `NAMESPACE/NAME`. None if volumes cannot be read.
 fn claims_on(snapshot: &Snapshot, node: &str) -> Option<Vec<String>> {
     let mut volumes = snapshot.list::<PersistentVolume>("")?;
-    volumes.retain(|volume| local::node(volume) == Some(node));
+    volumes.retain(|volume| local::node(volume) == Some(node) && local::peer(volume).is_none());
     volumes.retain(|volume| volume.status.as_ref().is_some_and(|status| status.phase == phase::volume::BOUND));
     let claims = volumes.into_iter().filter_map(|volume| volume.spec.as_ref()?.claim_ref.as_ref());
     Some(claims.map(|claim| format!("{}/{}", claim.namespace, claim.name)).collect())

@@ -15,6 +15,7 @@ use crate::{
     container::{self, running, subject::Subject},
     deletion, eviction, exit, node,
     remedies::{self, argument},
+    replication,
     report::ObjectRef,
     scheduling,
     snapshot::Snapshot,
@@ -26,6 +27,12 @@ const RECOVERED_SECONDS: i64 = 5;
 
 pub fn explain(snapshot: &Snapshot, pod: &Pod, steps: &mut Steps) -> Option<Cause> {
     let object = ObjectRef::of(pod);
+    if !pod::is_ready(pod)
+        && !pod::is_terminal(pod)
+        && let Some(cause) = replication::of_pod(snapshot, pod, volume_record::condition::WAITING, steps)
+    {
+        return Some(cause);
+    }
     if pod::is_deleting(pod) {
         return Some(deletion::of_pod(snapshot, pod, steps));
     }

@@ -42,6 +42,8 @@ pub enum Query {
     Changes(Target),
     /// Whether a TCP port of a pod accepts connections: at its address, or at its localhost.
     Port { namespace: String, pod: String, port: i32, at_localhost: bool },
+    /// A node's copies of replicated volumes.
+    VolumeCopies { node: String },
     /// The addresses of a DNS name, as this machine resolves it.
     Host(String),
     /// Where a pod gets to.
@@ -64,6 +66,7 @@ pub enum Destination {
 pub enum QueryResult {
     Objects(Vec<Object>),
     Resources(Vec<Target>),
+    VolumeCopies(Vec<proto::forestay::node::v1::VolumeCopy>),
     Log(String),
     Addresses(Vec<std::net::IpAddr>),
     DeletedPods(Vec<DeletedPod>),
@@ -87,6 +90,7 @@ impl fmt::Display for Query {
                     namespace => write!(out, "{resource}{name} in {namespace}"),
                 }
             }
+            Self::VolumeCopies { node } => write!(out, "the volumes on {node}"),
             Self::Resources => out.write_str("the list of resources"),
             Self::Events { namespace, .. } => write!(out, "events in {namespace}"),
             Self::Log { namespace, .. } | Self::RecentLog { namespace, .. } | Self::DeletedLog { namespace, .. } => {

@@ -195,6 +195,7 @@ async fn read(source: &Source, query: &Query) -> Result<QueryResult, Error> {
             });
             Ok(QueryResult::Resources(all.iter().map(|one| target_of(one, "", "")).collect()))
         }
+        Query::VolumeCopies { node } => within_timeout(volume_copies(client, node)).await,
         Query::Events { namespace, name } => {
             let selection = Selection { fields: format!("involvedObject.name={name}"), ..Selection::default() };
             let (events, _) = client.list_objects(target::<Event>(namespace, ""), selection, View::Full).await?;
@@ -246,6 +247,12 @@ async fn read(source: &Source, query: &Query) -> Result<QueryResult, Error> {
             Ok(QueryResult::Reach(within_timeout(reach(source.network.clone(), request)).await?))
         }
     }
+}
+
+async fn volume_copies(client: &Client, node: &str) -> Result<QueryResult, tonic::Status> {
+    let request = proto::forestay::node::v1::ListVolumeDirectoriesRequest { node: node.to_owned() };
+    let listed = client.volume_directories().list(request).await?;
+    Ok(QueryResult::VolumeCopies(listed.into_inner().copies))
 }
 
 async fn resolve(name: &str) -> QueryResult {

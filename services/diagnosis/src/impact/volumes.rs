@@ -11,8 +11,8 @@ use shell_command::command;
 use super::trial::Trial;
 use crate::{report::ObjectRef, snapshot::Found};
 
-/// Each claim that stays on these nodes, with the uid of its volume.
-fn claims_on<'a>(trial: &Trial<'a>, nodes: &[String]) -> Vec<(ObjectRef, &'a str)> {
+/// Each claim that stays on these nodes, with its volume.
+fn claims_on<'a>(trial: &Trial<'a>, nodes: &[String]) -> Vec<(ObjectRef, &'a PersistentVolume)> {
     let mut claims = Vec::new();
     for volume in trial.before.list::<PersistentVolume>("").unwrap_or_default() {
         if let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref())
@@ -20,7 +20,7 @@ fn claims_on<'a>(trial: &Trial<'a>, nodes: &[String]) -> Vec<(ObjectRef, &'a str
             && nodes.iter().any(|node| local::node(volume) == Some(node.as_str()))
         {
             let claim = ObjectRef::named::<PersistentVolumeClaim>(&claim.namespace, &claim.name);
-            claims.push((claim, volume.meta().uid.as_str()));
+            claims.push((claim, &**volume));
         }
     }
     claims.retain(|(claim, _)| !trial.switched_claims.contains(claim));
@@ -53,12 +53,18 @@ pub fn note_copies(trial: &mut Trial<'_>, lost: &[String]) {
     if claims.is_empty() {
         return;
     }
+    let has_survivor = trial.before.list::<Node>("").is_some_and(|nodes| nodes.len() > lost.len());
+    for (claim, _) in claims.iter().filter(|(_, volume)| has_survivor && volume_record::text(volume).is_none()) {
+        let command = command!("stay volume move {} -n {} --to-class replicated", &claim.name, &claim.namespace);
+        trial.add(claim.clone(), false, format!("is not replicated; to change that, run `{command}`"));
+    }
     let copies = match trial.before.get::<ConfigMap>(RECORD.0, RECORD.1) {
         Found::Present(record) => Copies::parse(&record.data),
         Found::Absent => Copies::default(),
         Found::Unknown => return,
     };
-    for (claim, uid) in claims {
+    for (claim, volume) in claims {
+        let uid = &volume.meta().uid;
         match copies.of(uid).into_iter().find(|copy| copy.storage == Storage::Remote || !lost.contains(&copy.master)) {
             Some(copy) => {
                 trial.add(claim, false, format!("a restore would lose the changes since the copy made at {copy}"))
@@ -75,7 +81,11 @@ pub fn note_moves(trial: &mut Trial<'_>, drained: &[String]) {
     {
         return;
     }
-    for (claim, _) in claims_on(trial, drained) {
+    for (claim, volume) in claims_on(trial, drained) {
+        if volume_record::text(volume).is_some() {
+            trial.add(claim, false, "stays on its node until another node has an up-to-date copy");
+            continue;
+        }
         let command = command!("stay volume move {} -n {} --to-node NODE", &claim.name, &claim.namespace);
         trial.add(claim, false, format!("stays on its node, unless you drain with --move-volumes or run `{command}`"));
     }

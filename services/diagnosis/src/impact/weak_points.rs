@@ -22,6 +22,7 @@ use super::{
     loss,
     quorum::Quorum,
     trial::Trial,
+    volumes,
 };
 use crate::{
     remedies::{argument, template_owner},
@@ -71,7 +72,9 @@ pub fn weak_points_of(snapshot: &Snapshot) -> Vec<WeakPoint> {
     let mut entrances = BTreeMap::<Reason, (BTreeSet<String>, BTreeSet<String>)>::new();
     let mut workloads = Vec::new();
     for &node in suspects.iter().take(PLANS_MAX) {
-        let availability = loss::run(&mut Trial::new(snapshot), slice::from_ref(node));
+        let mut trial = Trial::new(snapshot);
+        volumes::switch_over(&mut trial, slice::from_ref(node));
+        let availability = loss::run(&mut trial, slice::from_ref(node));
         workloads.extend(availability.workloads.iter().filter_map(|workload| of_workload(node, workload)));
         for host in availability.hosts {
             if let Some(reason @ (Reason::Address | Reason::Gateway)) = host.forecast.reason {
@@ -130,9 +133,11 @@ fn of_entrance(reason: Reason, machines: &[String], hosts: &str) -> WeakPoint {
 fn of_workload(node: &str, Workload { object, ready_pods, forecast }: &Workload) -> Option<WeakPoint> {
     let remedy = match forecast.reason? {
         Reason::Volume => Remedy::new(
-            "Replicate the data in the application, or use `stay volume move` before maintenance. To see what a restore would lose, run",
+            "Replicate the data with `stay volume move CLAIM --to-class replicated`, or in the application. To see what a restore would lose, run",
             command!("stay plan lose {}", node),
         ),
+        // The pods follow a replicated volume, and a second replica would run on the same node.
+        Reason::Replicas if forecast.replaced_after_seconds.is_none() => return None,
         Reason::Image => Remedy::new(
             "Imported images are copied to other nodes automatically. If this persists, import the image again",
             "stay image import ARCHIVE",

@@ -84,6 +84,13 @@ impl Snapshot {
         self.deleted.contains(&pod.meta().uid)
     }
 
+    /// How far the resync of a replicated volume has come, according to one of its nodes.
+    pub fn resync_percent(&self, node: &str, volume: &str) -> Option<u32> {
+        let query = Query::VolumeCopies { node: node.to_owned() };
+        let QueryResult::VolumeCopies(copies) = self.result(query, true)? else { return None };
+        copies.iter().find(|copy| copy.volume == volume)?.resync_percent
+    }
+
     /// The used and the total bytes of a mounted claim.
     pub fn claim_usage(&self, namespace: &str, name: &str) -> Option<(u64, u64)> {
         let query = Query::ClaimUsage { namespace: namespace.to_owned() };

@@ -130,9 +130,52 @@ fn plans_name_the_surviving_copy_of_a_volume_and_offer_a_move() {
     for (disruption, expected) in [
         (Disruption::Loss(vec!["n2".into()]), "the copy made at 2026-01-05T11:00:00Z on n1"),
         (Disruption::Loss(vec!["n1".into(), "n2".into()]), "no recorded copy"),
+        (Disruption::Loss(vec!["n2".into()]), "stay volume move data -n shop --to-class replicated"),
         (Disruption::Drain(vec!["n2".into()]), "stay volume move data -n shop"),
     ] {
         let text = of_snapshot(&cluster.snapshot, &disruption).to_string();
         assert!(text.contains(expected), "{text}");
+    }
+}
+
+/// A StatefulSet's pod on n2, whose claim has this record and the condition for a failed n2.
+fn replicated_database(record: &volume_record::Record, ready: &str) -> Cluster {
+    let condition = volume_record::condition::of_record(record, |node| node != "n2");
+    let on_n2 = json!([{"matchExpressions": [{"key": label::HOSTNAME, "operator": "In", "values": ["n2"]}]}]);
+    let objects = json!({
+        "Pod/db-0": {
+            "spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]},
+            "status": {"conditions": [{"type": "Ready", "status": ready}]},
+        },
+        "PersistentVolumeClaim/data": {
+            "metadata": {"annotations": {(volume::BIND_COMPLETED): "yes"}},
+            "spec": {"volumeName": "data"},
+            "status": {"phase": "Bound", "conditions": [
+                {"type": condition.r#type, "status": condition.status, "reason": condition.reason, "message": condition.message},
+            ]},
+        },
+        "PersistentVolume/data": {
+            "metadata": {"labels": {(label::NODE): "n2"}, "annotations": {
+                (volume::PROVISIONED_BY): volume::Layout::Replicated.provisioner(),
+                (objects::annotation::REPLICATION): serde_json::to_string(record).unwrap(),
+            }},
+            "spec": {"claimRef": {"namespace": "shop", "name": "data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": on_n2}}},
+            "status": {"phase": "Bound"},
+        },
+    });
+    cluster(&["db-0 n2 0 StatefulSet/db"], &objects.to_string())
+}
+
+#[test]
+fn only_a_paired_volume_survives_its_owner() {
+    let alone = volume_record::Record::new("epoch", 0, "n2", 1).claimed("n2").with_peer(Some("n1"));
+    for (record, outcome, count) in [(alone.paired(), "interrupted", 0), (alone.clone(), "down", 1)] {
+        let cluster = replicated_database(&record, "True");
+        assert_eq!(lose(&cluster, "n2")["workloads"][0]["outcome"], outcome);
+        assert_eq!(weak_points(&cluster).len(), count);
+    }
+    for subject in ["Pod/db-0", "PersistentVolumeClaim/data"] {
+        let found = super::explain(&replicated_database(&alone, "False").snapshot, &super::target(subject));
+        assert!(found.is_problem() && found.cause.contains("the copy on n1 may lack acknowledged writes"), "{found}");
     }
 }

@@ -29,6 +29,7 @@ export const claimPage = (app, namespace, name) => ({
         ["Size", spec.resources?.requests?.storage],
         ["Storage class", spec.storageClassName],
         ["Volume", spec.volumeName && objectLink("PersistentVolume", "", spec.volumeName)],
+        ["Replication", status?.conditions?.find(({ type }) => type === "Replicated")?.message],
         ["Helm release", releaseLink(claim)],
       ]),
       !app.past && graphs(app, "claims", { namespace, name }),

@@ -107,6 +107,8 @@ pub const PROVIDED_NODE_IP: &str = "alpha.kubernetes.io/provided-node-ip";
 // Remote nodes
 /// On a node: the public key of its WireGuard interface, in base64.
 pub const WIREGUARD_KEY: &str = "forestay.dev/wireguard-public-key";
+/// On a node: its public WireGuard key for the replication of volumes.
+pub const REPLICATION_KEY: &str = "forestay.dev/replication-public-key";
 
 // Leases
 /// On a node's Lease: `cpu=<milli>m,memory=<bytes>`. The scheduler considers it beside the pods' requests.

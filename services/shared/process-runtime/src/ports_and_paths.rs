@@ -49,6 +49,8 @@ pub fn dns(is_ipv6: bool) -> SocketAddr {
 pub const POD_TUNNEL: u16 = 8472;
 /// UDP port of WireGuard between nodes. Not the usual 51820, which a VPN of the machine may have.
 pub const WIREGUARD: u16 = 51845;
+/// UDP port of WireGuard between the copies of replicated volumes.
+pub const REPLICATION: u16 = 51846;
 /// Default of `--cluster-domain`.
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
 /// The cluster's DNS address is the tenth of the service range, as with kubeadm: 10.96.0.10.

@@ -7,7 +7,7 @@ use anyhow::Result;
 use api_client::{Client, Error, PatchKind};
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::Holder;
-use objects::annotation::WIREGUARD_KEY;
+use objects::annotation::{REPLICATION_KEY, WIREGUARD_KEY};
 use proto::{Kind as _, k8s::core::v1::Node};
 use tracing::info;
 
@@ -31,11 +31,13 @@ pub(crate) async fn remove_wireguard_key(local: &LocalMachine, node: &str, has_w
 /// Returns whether there was a key.
 async fn remove_once(client: &Client, node: &str) -> Result<bool, Error> {
     match client.get::<Node>("", node).await {
-        Ok(found) if found.meta().annotations.contains_key(WIREGUARD_KEY) => {}
+        Ok(found) if [WIREGUARD_KEY, REPLICATION_KEY].iter().any(|key| found.meta().annotations.contains_key(*key)) => {
+        }
         Ok(_) | Err(Error::NotFound(_)) => return Ok(false),
         Err(error) => return Err(error),
     }
-    let patch = serde_json::json!({"metadata": {"annotations": {(WIREGUARD_KEY): null}}}).to_string();
+    let patch =
+        serde_json::json!({"metadata": {"annotations": {(WIREGUARD_KEY): null, (REPLICATION_KEY): null}}}).to_string();
     client.patch::<Node>("", node, "", PatchKind::Merge, patch.as_bytes()).await?;
     info!(node, "removed the WireGuard key of a revoked node");
     Ok(true)

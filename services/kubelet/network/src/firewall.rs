@@ -220,6 +220,21 @@ async fn add_to_iptables(rules: &NatRules) -> bool {
     is_complete
 }
 
+/// Accepts IPv4 packets from an interface, if iptables might drop them.
+pub(crate) async fn accept_interface(name: &str) {
+    let (family, matched) = (Family::IPv4, format!("-i {name}"));
+    if list_rules(family).await.is_ok_and(|listed| !is_open(&listed, "INPUT"))
+        && !iptables(family, &["-C", "INPUT"], &matched).await
+    {
+        iptables(family, &["-I", "INPUT"], &matched).await;
+    }
+}
+
+/// Undoes [`accept_interface`].
+pub(crate) async fn forget_interface(name: &str) {
+    iptables(Family::IPv4, &["-D", "INPUT"], &format!("-i {name}")).await;
+}
+
 /// Runs an iptables command for the accept rule of these addresses; true if it succeeds.
 async fn iptables(family: Family, verb: &[&str], addresses: &str) -> bool {
     let rule = addresses.split(' ').chain(["-m", "comment", "--comment", COMMENT, "-j", "ACCEPT"]);

@@ -45,12 +45,13 @@ const SETTLE_DELAY: Duration = Duration::from_secs(30);
 /// A program that restarts within this time keeps its port.
 const RELEASE_DELAY: Duration = Duration::from_secs(15);
 /// Ports that are refused even while nothing listens on them.
-const RESERVED: [(Protocol, u16, &str); 5] = [
+const RESERVED: [(Protocol, u16, &str); 6] = [
     (Protocol::Tcp, 22, "SSH"),
     (Protocol::Udp, 68, "DHCP"),
     (Protocol::Udp, 546, "DHCPv6"),
     (Protocol::Udp, ports_and_paths::POD_TUNNEL, "the pod network"),
     (Protocol::Udp, ports_and_paths::WIREGUARD, "the pod network"),
+    (Protocol::Udp, ports_and_paths::REPLICATION, "volume replication"),
 ];
 
 type Port = (Protocol, u16);

@@ -4,7 +4,10 @@
 use apiserver_kinds::AnyObject;
 use apiserver_request::{status_error::Result, user::node_of};
 use apiserver_storage::keys;
-use objects::{annotation::WIREGUARD_KEY, ip_family::Cidrs};
+use objects::{
+    annotation::{REPLICATION_KEY, WIREGUARD_KEY},
+    ip_family::Cidrs,
+};
 use prost::Message;
 use proto::k8s::core::v1::Node;
 
@@ -13,15 +16,17 @@ use crate::{cache::list_all, rule::Attempt};
 /// What no two nodes may share.
 #[derive(Default)]
 struct Claims {
-    key: Option<String>,
+    /// Each with its annotation.
+    keys: Vec<(&'static str, String)>,
     pod_cidrs: Vec<Cidrs>,
 }
 
 impl Claims {
     fn of(node: &Node) -> Self {
         let cidrs = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().chain([&spec.pod_cidr]));
+        let key = |name: &'static str| Some((name, node.metadata.as_ref()?.annotations.get(name)?.clone()));
         Self {
-            key: node.metadata.as_ref().and_then(|meta| meta.annotations.get(WIREGUARD_KEY)).cloned(),
+            keys: [WIREGUARD_KEY, REPLICATION_KEY].into_iter().filter_map(key).collect(),
             pod_cidrs: cidrs.filter_map(|cidr| cidr.parse().ok()).collect(),
         }
     }
@@ -31,16 +36,16 @@ impl Claims {
         let node = object.as_kind::<Node>()?;
         node_of(attempt.state)?;
         let (mut new, old) = (Self::of(node), attempt.old_as::<Node>().map(Self::of).unwrap_or_default());
-        new.key = new.key.filter(|key| old.key.as_ref() != Some(key));
+        new.keys.retain(|key| !old.keys.contains(key));
         // A status update does not write the spec.
         new.pod_cidrs.retain(|cidr| attempt.target.subresource != "status" && !old.pod_cidrs.contains(cidr));
-        (new.key.is_some() || !new.pod_cidrs.is_empty()).then_some(new)
+        (!new.keys.is_empty() || !new.pod_cidrs.is_empty()).then_some(new)
     }
 
     /// The field that conflicts with those of `other`.
     fn conflict(&self, other: &Self) -> Option<String> {
-        if self.key.is_some() && self.key == other.key {
-            return Some(format!("the annotation {WIREGUARD_KEY} duplicates the key"));
+        if let Some((name, _)) = self.keys.iter().find(|key| other.keys.contains(key)) {
+            return Some(format!("the annotation {name} duplicates the key"));
         }
         let cidr = self.pod_cidrs.iter().find(|own| other.pod_cidrs.iter().any(|taken| own.overlaps(taken)))?;
         Some(format!("spec.podCIDRs {cidr} overlaps the pod CIDR"))

@@ -36,6 +36,8 @@ const ALLOWED_IPS_MAX: usize = 512;
 pub struct Device {
     /// The number of the netlink family.
     family: u16,
+    interface: &'static str,
+    port: u16,
 }
 
 impl Device {
@@ -47,7 +49,9 @@ impl Device {
             answers => answers.map_err(io_error("cannot query the kernel for WireGuard support"))?,
         };
         let found = answers.into_iter().flat_map(|answer| answer.nlas).find_map(|attribute| match attribute {
-            GenlCtrlAttrs::FamilyId(family) => Some(Self { family }),
+            GenlCtrlAttrs::FamilyId(family) => {
+                Some(Self { family, interface: INTERFACE, port: ports_and_paths::WIREGUARD })
+            }
             _ => None,
         });
         found.ok_or_else(|| {
@@ -59,6 +63,11 @@ impl Device {
         })
     }
 
+    /// Selects an interface other than the pod network's.
+    pub fn for_interface(self, interface: &'static str, port: u16) -> Self {
+        Self { interface, port, ..self }
+    }
+
     /// Sets the port, and a new private key unless there is one. Returns the public key, and those of the present peers.
     pub async fn configure(&self) -> io::Result<(PublicKey, Vec<PublicKey>)> {
         if self.keys().await?.0.is_none() {
@@ -66,7 +75,7 @@ impl Device {
             let key = rand::random();
             self.set(Attribute::PrivateKey(key)).await?;
         }
-        self.set(Attribute::ListenPort(ports_and_paths::WIREGUARD)).await?;
+        self.set(Attribute::ListenPort(self.port)).await?;
         let (own, peers) = self.keys().await?;
         Ok((own.ok_or_else(|| io::Error::other("the kernel did not retain the WireGuard key"))?, peers))
     }
@@ -97,12 +106,12 @@ impl Device {
     }
 
     async fn set(&self, attribute: Attribute) -> io::Result<()> {
-        let attributes = vec![Attribute::IfName(INTERFACE.to_owned()), attribute];
+        let attributes = vec![Attribute::IfName(self.interface.to_owned()), attribute];
         request(self.family, WireguardMessage { cmd: WireguardCmd::SetDevice, attributes }, NLM_F_ACK).await.map(drop)
     }
 
     async fn keys(&self) -> io::Result<(Option<PublicKey>, Vec<PublicKey>)> {
-        let attributes = vec![Attribute::IfName(INTERFACE.to_owned())];
+        let attributes = vec![Attribute::IfName(self.interface.to_owned())];
         let answers =
             request(self.family, WireguardMessage { cmd: WireguardCmd::GetDevice, attributes }, NLM_F_DUMP).await?;
         let key = |attribute| if let PeerAttribute::PublicKey(key) = attribute { Some(key) } else { None };

@@ -4,6 +4,7 @@
 mod device;
 mod interface;
 mod peers;
+pub mod replication;
 
 use std::{sync::Arc, time::Duration};
 
@@ -207,7 +208,9 @@ impl WireguardController {
         installed.set_peers(keys, wanted).await.context("cannot set the WireGuard peers")?;
         let key = self.installed.insert(installed).key;
         if own.is_some_and(|own| peers::public_key(&own) != Some(key)) {
-            publish(client, &self.local.name, key).await.context("cannot write the public key to the Node object")?;
+            publish(client, &self.local.name, annotation::WIREGUARD_KEY, key)
+                .await
+                .context("cannot write the public key to the Node object")?;
         }
         Ok(())
     }
@@ -227,7 +230,7 @@ impl Installed {
         for (key, peer) in &wanted {
             if self.peers.get(key) != Some(peer) {
                 self.device.set_peer(*key, peer).await?;
-                info!(public_key = BASE64_STANDARD.encode(key), pods = ?peer.allowed_ips, endpoint = ?peer.endpoint, "WireGuard peer configured");
+                info!(public_key = BASE64_STANDARD.encode(key), allowed_ips = ?peer.allowed_ips, endpoint = ?peer.endpoint, "WireGuard peer configured");
             }
         }
         self.peers.extend(wanted);
@@ -235,8 +238,8 @@ impl Installed {
     }
 }
 
-async fn publish(client: &Client, node: &str, key: PublicKey) -> anyhow::Result<()> {
-    let annotations = serde_json::json!({(annotation::WIREGUARD_KEY): BASE64_STANDARD.encode(key)});
+async fn publish(client: &Client, node: &str, name: &str, key: PublicKey) -> anyhow::Result<()> {
+    let annotations = serde_json::json!({name: BASE64_STANDARD.encode(key)});
     let patch = serde_json::json!({"metadata": {"annotations": annotations}}).to_string();
     tokio::time::timeout(API_TIMEOUT, client.patch::<Node>("", node, "", PatchKind::Merge, patch.as_bytes())).await??;
     Ok(())

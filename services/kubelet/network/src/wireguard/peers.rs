@@ -26,7 +26,7 @@ use proto::{
 use crate::routes::{address, is_behind_nat, pod_cidrs};
 
 /// Linux forgets a UDP flow after 30 seconds at the earliest.
-const KEEPALIVE_SECONDS: u16 = 25;
+pub const KEEPALIVE_SECONDS: u16 = 25;
 
 pub type PublicKey = [u8; 32];
 pub type Peers = BTreeMap<PublicKey, Peer>;
@@ -152,10 +152,14 @@ fn relay_permission(node: &Node) -> Option<bool> {
 }
 
 pub fn public_key(node: &Node) -> Option<PublicKey> {
-    BASE64_STANDARD.decode(node.meta().annotations.get(annotation::WIREGUARD_KEY)?).ok()?.try_into().ok()
+    key_in(node, annotation::WIREGUARD_KEY)
 }
 
-fn endpoint(node: &Node, local: &LocalNode) -> Option<SocketAddr> {
+pub fn key_in(node: &Node, annotation: &str) -> Option<PublicKey> {
+    BASE64_STANDARD.decode(node.meta().annotations.get(annotation)?).ok()?.try_into().ok()
+}
+
+pub fn endpoint(node: &Node, local: &LocalNode) -> Option<SocketAddr> {
     let address = local.addresses.iter().find_map(|own| address(node, Family::of(*own)))?;
     // Packets for an address of pods would enter the interface again, without end.
     (!is_behind_nat(node) && !local.cluster_cidr.contains(address))

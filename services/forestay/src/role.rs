@@ -388,6 +388,7 @@ impl ProcessContext {
             shutdown_grace: settings.kubelet.shutdown_grace(),
             credential_providers: Arc::new(settings.kubelet.credential_providers()?),
             lease_client: Some(kubelet::LeaseClient::new(|| self.client(&Role::Kubelet))?),
+            reconnect: Some(self.kubelet_connector()),
             ..kubelet_options(settings)
         };
         // On a small disk the store would refuse writes before the kubelet makes room.
@@ -417,6 +418,13 @@ impl ProcessContext {
             return Box::pin(realistic_load::run(self, &role, options, shutdown)).await;
         }
         kubelet::run(options, self.client(&role)?, shutdown).await
+    }
+
+    fn kubelet_connector(&self) -> kubelet::volume::replicas::Reconnect {
+        let (local, holder) = (self.local(), Role::Kubelet.holder(&self.settings));
+        Arc::new(move || {
+            local.client_as(&holder).map(|client| client.with_field_manager(Role::Kubelet.field_manager()))
+        })
     }
 
     async fn proxy(&self, shutdown: Shutdown) -> Result<()> {

@@ -11,7 +11,7 @@ use crate::{
     devices::registration,
     runtime::{Error, Runtime, builtin::Builtin, cri::Cri, docker::Docker, logs::LogFolders},
     setup::{RuntimeKind, Setup, has_running_pods, root_cgroups},
-    volume::csi,
+    volume::{csi, replicas},
 };
 
 /// What [`clean_up`] does if the runtime does not answer and no container seems to run, or if a CNI plugin fails.
@@ -120,7 +120,10 @@ fn remove_plugin_folders(root: &Path) {
 /// # Errors
 /// Names what could not be removed. Nothing is removed if [`find_runtime`] fails.
 pub async fn remove_containers(options: &Options, unreachable: UnreachableRuntime) -> anyhow::Result<()> {
-    if let Some(runtime) = find_runtime(options, unreachable).await? {
+    let runtime = find_runtime(options, unreachable).await?;
+    // A container cannot exit while its volume is frozen.
+    replicas::clean_up(&options.root_dir).await.context("cannot stop the replication of volumes")?;
+    if let Some(runtime) = runtime {
         let mut all = runtime.pods().await.context("cannot list containers")?;
         // The machine may have had another node name when these were started.
         for uid in options.volumes().uids() {

@@ -152,6 +152,8 @@ pub struct Options {
     pub has_realistic_load: bool,
     /// None: renewals share the kubelet's threads and connection.
     pub lease_client: Option<LeaseClient>,
+    /// None: replicated volumes use only the kubelet's connection.
+    pub reconnect: Option<crate::volume::replicas::Reconnect>,
     pub lease_interval: Duration,
     pub lease_duration: Duration,
     /// Longest time between two updates of the node's status.
@@ -231,6 +233,7 @@ impl Default for Options {
             node_starts: None,
             has_realistic_load: false,
             lease_client: None,
+            reconnect: None,
             lease_interval: Duration::from_secs(10),
             lease_duration: Duration::from_secs(40),
             status_interval: Duration::from_secs(300),

@@ -80,6 +80,7 @@ use crate::{
     },
     runtime::{Container, Error, Runtime, Sandbox, namespace::NetworkNamespace},
     static_pods::NodePods,
+    volume::replicas::{self, Replicas},
     volume_data::{UsageMeter, VolumeData},
 };
 use direct_clients::DirectClients;
@@ -108,6 +109,7 @@ pub struct NodeService {
     stats: Arc<StatsProvider>,
     streams: Arc<StreamBudget>,
     volume_retention: Option<Duration>,
+    replicas: Option<Arc<Replicas>>,
     dns: ClusterDns,
     volumes: Option<(VolumeData, Arc<UsageMeter>, Vec<Threshold>)>,
     history: Option<(Arc<DeletedPods>, Arc<Mutex<UsageHistory>>)>,
@@ -132,6 +134,7 @@ impl NodeService {
             runtime,
             pods,
             volume_retention: None,
+            replicas: None,
             dns: ClusterDns::default(),
             volumes: None,
             history: None,
@@ -151,6 +154,15 @@ impl NodeService {
     #[must_use]
     pub fn with_volumes(self, data: VolumeData, meter: Arc<UsageMeter>, thresholds: Vec<Threshold>) -> Self {
         Self { volumes: Some((data, meter, thresholds)), ..self }
+    }
+
+    #[must_use]
+    pub fn with_replicas(self, replicas: Option<Arc<Replicas>>) -> Self {
+        Self { replicas, ..self }
+    }
+
+    fn replica_statuses(&self) -> std::collections::BTreeMap<String, replicas::Status> {
+        self.replicas.as_ref().map(|replicas| replicas.statuses()).unwrap_or_default()
     }
 
     /// Serves deleted pods and past usage.

@@ -5,17 +5,32 @@ use std::sync::Arc;
 use kubelet_host::tasks;
 use proto::forestay::node::v1::{
     ListVolumeDirectoriesRequest, ListVolumeDirectoriesResponse, PurgeVolumeDirectoryRequest,
-    PurgeVolumeDirectoryResponse, VolumeDirectory, volume_directories_server::VolumeDirectories,
+    PurgeVolumeDirectoryResponse, VolumeCopy, VolumeDirectory, volume_directories_server::VolumeDirectories,
 };
 use tonic::{Request, Response, Status};
 
 use super::NodeService;
-use crate::volume_data::{self, Directory, UsageMeter, VolumeData};
+use crate::{
+    volume::replicas,
+    volume_data::{self, Directory, UsageMeter, VolumeData},
+};
 
 pub struct VolumeDirectoriesService {
     pub node: NodeService,
     pub data: VolumeData,
     pub meter: Arc<UsageMeter>,
+}
+
+fn describe_copy((volume, status): (String, replicas::Status)) -> VolumeCopy {
+    VolumeCopy {
+        volume,
+        mountable: status.mountable,
+        frozen: status.frozen,
+        disk: format!("{:?}", status.disk),
+        resync_percent: status.resync_percent.map(u32::from),
+        waiting: status.waiting.map(|reason| reason.to_string()).unwrap_or_default(),
+        error: status.error.unwrap_or_default(),
+    }
 }
 
 #[tonic::async_trait]
@@ -42,7 +57,8 @@ impl VolumeDirectories for VolumeDirectoriesService {
         };
         let directories = listed.into_iter().map(describe).collect();
         let retention_seconds = self.node.volume_retention.map(|retention| retention.as_secs());
-        Ok(Response::new(ListVolumeDirectoriesResponse { root, directories, retention_seconds }))
+        let copies = self.node.replica_statuses().into_iter().map(describe_copy).collect();
+        Ok(Response::new(ListVolumeDirectoriesResponse { root, directories, retention_seconds, copies }))
     }
 
     async fn purge(

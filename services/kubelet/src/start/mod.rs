@@ -8,6 +8,7 @@ mod network;
 mod node;
 mod pods;
 mod real;
+mod replicas;
 mod server;
 
 use std::time::Duration;
@@ -82,6 +83,7 @@ async fn start(
     let profile = node::profile(host, options, version, server::port(listener.as_ref()));
     let (context, changes) = Context::start(host, options, client, runtime, profile, tasks, shutdown);
     host.start_volume_cleaner(&context);
+    let replicas = replicas::start(&context);
 
     let pressures = watch::Sender::new(host.pressures(&context));
     let network_problem = network::start_status(&context).await;
@@ -93,7 +95,8 @@ async fn start(
     let (config_sender, config_changes) = mpsc::channel(CONFIG_CHANGES_MAX);
     let (eviction_sender, evictions) = mpsc::channel(EVICTIONS_MAX);
     let (runtime_error_sender, runtime_error) = watch::channel(None);
-    let executor = pods::start_executor(host, &context, network, network_problem, pressures, config_sender).await?;
+    let executor =
+        pods::start_executor(host, &context, network, network_problem, pressures, replicas, config_sender).await?;
     node::start_status(host, &context, &executor, registered.pod_cidr, runtime_error);
     pods::start_shutdown_manager(&context, &executor, &registered.node, eviction_sender.clone());
     host.start_eviction(&context, &executor, registered.node, eviction_sender);

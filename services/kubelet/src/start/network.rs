@@ -63,14 +63,18 @@ fn start_monitor(context: &Context, network: Arc<Network>) {
     });
 }
 
-async fn start_wireguard(context: &Context<'_>, network: &Network, node: &RegisteredNode) -> anyhow::Result<()> {
-    let Context { options, client, profile, reflector, tasks, shutdown, .. } = context;
-    let local = LocalNode {
+pub fn local_node(Context { options, profile, .. }: &Context) -> LocalNode {
+    LocalNode {
         name: options.node_name.clone(),
         addresses: profile.ips.get(),
         cluster_cidr: options.cluster_cidr,
         is_behind_nat: options.behind_nat,
-    };
+    }
+}
+
+async fn start_wireguard(context: &Context<'_>, network: &Network, node: &RegisteredNode) -> anyhow::Result<()> {
+    let Context { options, client, reflector, tasks, shutdown, .. } = context;
+    let local = local_node(context);
     let installed = WireguardController::install(network, local, node.pod_cidr, &options.network()).await;
     if let Some(controller) = installed.context("cannot set up WireGuard")? {
         tasks.spawn("wireguard", controller.run(client.clone(), reflector.clone(), shutdown.clone()));

@@ -33,6 +33,7 @@ use crate::{
         certificates::{self, PodCertificates},
         claims::ClaimedVolumes,
         csi::CsiVolumes,
+        replicas::Replicas,
         tokens::PodTokens,
     },
 };
@@ -44,6 +45,7 @@ pub async fn start_executor(
     network: Option<Arc<Network>>,
     network_problem: NetworkProblem,
     pressures: watch::Sender<Pressures>,
+    replicas: Option<Arc<Replicas>>,
     changed: mpsc::Sender<String>,
 ) -> anyhow::Result<Arc<PodExecutor>> {
     let Context { options, client, profile, tasks, shutdown, .. } = context;
@@ -66,8 +68,10 @@ pub async fn start_executor(
     tasks.spawn("service account tokens", tokens.clone().run(changed.clone(), shutdown.clone()));
     let certificates = start_certificates(context, changed.clone());
     let claimed_volumes = ClaimedVolumes::new(client.clone(), options.node_name.clone(), options.volume_folders())
+        .with_replicas(replicas)
         .with_headroom(profile.volume_headroom_bytes.unwrap_or(0));
     let claimed_volumes = Arc::new(claimed_volumes.with_drivers(csi_volumes).with_recorder(context.recorder.clone()));
+    tasks.spawn("volume promotions", claimed_volumes.clone().announce_promotions(changed.clone(), shutdown.clone()));
     tasks.spawn("claimed volumes", claimed_volumes.clone().run(changed, shutdown.clone()));
 
     let volumes = host.volumes(options);

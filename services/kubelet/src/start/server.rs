@@ -45,6 +45,7 @@ pub fn start(context: &Context, executor: &PodExecutor, listener: TcpListener, p
         NodeService::new(runtime.clone(), executor.node_config.clone(), pods.clone(), options.tls.is_some())
             .with_volumes(data, meter.clone(), options.eviction.thresholds.clone())
             .with_volume_retention(executor.volumes.is_some().then_some(options.deleted_volume_retention))
+            .with_replicas(executor.claimed_volumes.replicas().cloned())
             .with_dns(options.dns());
     let node_pods = pods.clone();
     let users = ImageUsers {

@@ -20,6 +20,7 @@ pub mod payload;
 mod payload_sizes;
 mod pod_events;
 pub mod published;
+pub mod replicas;
 pub mod subpath;
 #[cfg(test)]
 mod test_privileges;

@@ -148,6 +148,9 @@ async fn sync(
     let outcome = data.reconcile(cached, retention, now()).await?;
     let mut has_failed = !outcome.failures.is_empty();
     for mut volume in outcome.volumes {
+        if local::peer(&volume) == Some(data.node.as_str()) {
+            continue;
+        }
         let Some(name) = local::directory(&volume) else { continue };
         let exists = local::is_local(&volume) && is_volume(&data.root.join(name));
         let is_changed = match (is_released(&volume), outcome.failures.get(name)) {

@@ -28,6 +28,8 @@ const SUPERBLOCK_BYTES: u64 = 4096;
 const MAGIC_OFFSET: u64 = 60;
 /// The fourth byte depends on the version.
 const MAGIC: [u8; 3] = [0x83, 0x74, 0x02];
+/// In the last byte of the flags, which precede the magic number.
+const CONSISTENT: u8 = 1;
 
 /// An image file. Operations on one image take turns. Dropping the value changes nothing.
 #[derive(Clone, Debug)]
@@ -169,6 +171,33 @@ impl Image {
         let (file, mut magic) = (File::open(&self.path)?, [0_u8; 3]);
         file.read_exact_at(&mut magic, file.metadata()?.len().saturating_sub(SUPERBLOCK_BYTES) + MAGIC_OFFSET)?;
         Ok(magic == MAGIC)
+    }
+
+    /// Turns a former replica into a plain image. Does nothing to other images.
+    ///
+    /// # Errors
+    /// Returns an error if DRBD still uses the image, or its last resync did not finish.
+    pub fn erase_replica_metadata(&self) -> io::Result<()> {
+        if !self.is_replica()? {
+            return Ok(());
+        }
+        self.detach()?;
+        let _turn = self.lock()?;
+        let (file, mut flags) = (File::options().read(true).write(true).open(&self.path)?, [0_u8]);
+        let magic = file.metadata()?.len().saturating_sub(SUPERBLOCK_BYTES) + MAGIC_OFFSET;
+        file.read_exact_at(&mut flags, magic - 1)?;
+        if flags[0] & CONSISTENT == 0 {
+            return Err(io::Error::other("this copy's resync did not finish: use the other copy or a backup"));
+        }
+        file.write_all_at(&[0; 4], magic)?;
+        file.sync_all()
+    }
+
+    /// Whether no file system has been written to the image.
+    pub fn is_blank(&self) -> io::Result<bool> {
+        let mut start = vec![0_u8; 1 << 20];
+        File::open(&self.path)?.read_exact_at(&mut start, 0)?;
+        Ok(start.iter().all(|byte| *byte == 0))
     }
 
     /// A path beside the image that does not change when the image is renamed.

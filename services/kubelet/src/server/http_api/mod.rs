@@ -195,6 +195,7 @@ impl HttpApi {
             RunningContainers { pods: count(false, true), running: count(true, true), exited: count(true, false) };
         let NodeDetails { name, starts, terminations, work, identity, .. } = &*self.details;
         let mut text = metrics::kubelet(name, containers, starts.get(), terminations, &self.claims().await, work);
+        text += &metrics::replicas(&self.service.replica_statuses());
         if let Some(validity) = identity.as_ref().and_then(|identity| identity.renewed().validity().ok()) {
             text += &metrics::certificate(validity.ends.duration_since(Timestamp::now()), renewal_errors());
         }

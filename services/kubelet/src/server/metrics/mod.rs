@@ -2,11 +2,13 @@
 
 mod cadvisor;
 mod kubelet;
+mod replicas;
 mod resource;
 
 pub use cadvisor::cadvisor;
 pub use kubelet::{RunningContainers, certificate, kubelet, probes};
 use proto::k8s::core::v1::ContainerStatus;
+pub use replicas::replicas;
 pub use resource::resource;
 
 use prometheus::{

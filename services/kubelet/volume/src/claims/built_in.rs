@@ -7,7 +7,7 @@ use objects::{
     resources::Amount,
     volume::{Layout, capacity},
 };
-use proto::k8s::core::v1::PersistentVolume;
+use proto::{Kind, k8s::core::v1::PersistentVolume};
 
 use super::{ClaimedVolumes, Prepared};
 use crate::{
@@ -24,6 +24,11 @@ impl ClaimedVolumes {
 
     pub(super) async fn mount_built_in(&self, volume: PersistentVolume, read_only: bool) -> anyhow::Result<Prepared> {
         let (layout, reservation) = (Layout::of(&volume), self.reservation(capacity(&volume)));
+        if layout == Layout::Replicated {
+            let name = volume.meta().name.clone();
+            let files = self.mount_replica(&name).await?;
+            return Ok(Prepared { replica: Some(name), ..Prepared::files(files, read_only) });
+        }
         let entry = local_folder::ensure(&self.client, volume, &self.folders).await?;
         let image = layout.is_image().then(|| entry.clone());
         let files = tasks::blocking(move || images::prepare(&entry, layout, reservation)).await??;

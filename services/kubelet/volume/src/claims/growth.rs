@@ -107,10 +107,13 @@ impl ClaimedVolumes {
     ) -> Result<Amount, String> {
         let Some(size) = size_due(claim, known).filter(|_| !prepared.volume.read_only) else { return Ok(known) };
         let target = prepared.volume.path.clone();
-        let grown = match (prepared.image.clone(), prepared.device.clone()) {
-            (Some(entry), _) => self.grow_image(entry, size).await.map_err(|error| format!("{error:#}")),
-            (None, Some(path)) => super::on_device(move || device::grow(&path, &target)).await,
-            (None, None) => Ok(()),
+        let grown = match (&prepared.replica, prepared.image.clone(), prepared.device.clone()) {
+            (Some(volume), ..) => {
+                self.grow_replica(volume, size.value().unsigned_abs()).await.map_err(|error| format!("{error:#}"))
+            }
+            (None, Some(entry), _) => self.grow_image(entry, size).await.map_err(|error| format!("{error:#}")),
+            (None, None, Some(path)) => super::on_device(move || device::grow(&path, &target)).await,
+            (None, None, None) => Ok(()),
         };
         if let Err(why) = grown {
             expansion::report(&self.client, claim, Outcome::FailedLocally(&why)).await?;

@@ -8,6 +8,7 @@ mod device;
 #[cfg(test)]
 mod device_tests;
 mod growth;
+mod replicated;
 mod sharing;
 
 use std::{
@@ -46,7 +47,7 @@ use super::{
     host_path, local_folder, nfs, ownership,
     published::{self, Place},
 };
-use crate::{PodVolume, pod_events::PodEvents};
+use crate::{PodVolume, pod_events::PodEvents, replicas::Replicas};
 use device::DeviceMount;
 use growth::FollowedClaim;
 
@@ -63,6 +64,7 @@ pub struct ClaimedVolumes {
     /// Where local volumes have their folders.
     folders: PathBuf,
     headroom_bytes: u64,
+    replicas: Option<Arc<Replicas>>,
     /// None: the node has no CSI drivers.
     csi: Option<Arc<CsiVolumes>>,
     recorder: Option<Recorder>,
@@ -90,6 +92,8 @@ struct Prepared {
     device: Option<PathBuf>,
     /// The image of a built-in volume.
     image: Option<PathBuf>,
+    /// The name of a replicated volume.
+    replica: Option<String>,
     followed: Option<FollowedClaim>,
     /// Where Kubernetes has its files, if not in a driver's folder or at a hostPath.
     place: Option<Place>,
@@ -97,7 +101,7 @@ struct Prepared {
 
 impl Prepared {
     fn new(volume: PodVolume) -> Self {
-        Self { volume, csi_volume: None, device: None, image: None, followed: None, place: None }
+        Self { volume, csi_volume: None, device: None, image: None, replica: None, followed: None, place: None }
     }
 
     fn files(path: PathBuf, read_only: bool) -> Self {
@@ -123,6 +127,7 @@ impl ClaimedVolumes {
             node,
             folders,
             headroom_bytes: 0,
+            replicas: None,
             csi: None,
             recorder: None,
             prepared: Mutex::default(),
@@ -165,12 +170,17 @@ impl ClaimedVolumes {
             report_if_due(why);
             tokio::time::sleep(POLL).await;
         }
-        let Some(csi) = &self.csi else { return Ok(()) };
+        if self.csi.is_none() && self.replicas.is_none() {
+            return Ok(());
+        }
         let started = Instant::now();
         for used in claims {
             // What is wrong with others shows when they are mounted.
             let Ok((_, volume)) = self.volume(pod, &used).await else { continue };
-            let Some(volume) = CsiVolume::persistent(&volume, used.read_only) else { continue };
+            let Some((csi, volume)) = self.csi.as_ref().zip(CsiVolume::persistent(&volume, used.read_only)) else {
+                Box::pin(self.until_primary(pod, &used, volume, &mut report_if_due)).await;
+                continue;
+            };
             loop {
                 let changed = csi.attachment_changed(&volume);
                 let Err(why) = csi.attachment(&key(pod).uid, &volume).await else { break };
@@ -243,6 +253,9 @@ impl ClaimedVolumes {
     /// Names the volume, and why it cannot be used.
     pub async fn prepare_volume(&self, pod: &Pod, volume: &Volume, pod_dir: &Path) -> Result<PodVolume, Error> {
         let failed = |why| Error::Volume { volume: volume.name.clone(), why };
+        if let Some(mounted) = self.remount_replica(&pod.meta().uid, &volume.name).await? {
+            return Ok(mounted);
+        }
         if let Some(known) = self.prepared.lock().get(&pod.meta().uid) {
             match known.volumes.get(&volume.name) {
                 Some(prepared) => return Ok(prepared.volume.clone()),
@@ -354,7 +367,11 @@ impl ClaimedVolumes {
         let is_built_in = local::is_local(&volume);
         let mut prepared = if is_built_in {
             let prepared = self.mount_built_in(volume, read_only).await.map_err(|error| format!("{error:#}"))?;
-            if prepared.image.is_some() { self.follow(pod, prepared, &claim).await } else { prepared }
+            if prepared.image.is_some() || prepared.replica.is_some() {
+                self.follow(pod, prepared, &claim).await
+            } else {
+                prepared
+            }
         } else if let Some(local) = &source.local {
             let target = pod_dir.join("volumes").join(LOCAL).join(dir_name);
             let prepared = mount_local(local, options, read_only, target).await;

@@ -129,4 +129,18 @@ fn replica_is_never_mounted_directly() {
     let file = fs::File::options().write(true).open(&node.entry).unwrap();
     file.write_all_at(&0x8374_026b_u32.to_be_bytes(), (17 << 20) - 4096 + 60).unwrap();
     assert!(files_of(&node.entry).unwrap_err().to_string().contains("not the primary"));
+    let adopt = || prepare(&node.entry, Layout::Sized, SMALL);
+    assert!(adopt().unwrap_err().to_string().contains("resync did not finish"));
+    file.write_all_at(&1_u32.to_be_bytes(), (17 << 20) - 4096 + 56).unwrap();
+    assert!(adopt().unwrap().is_dir());
+}
+
+#[test]
+fn second_copy_keeps_former_files_as_one_orphan() {
+    let Some(node) = testbed() else { return };
+    images::convert(&node.entry, SMALL).unwrap();
+    for _attempt in 0..2 {
+        images::allocate_second_copy(&node.entry, SMALL).unwrap();
+        assert_eq!(list(&node.root).unwrap().len(), 2);
+    }
 }

@@ -71,6 +71,9 @@ pub fn files_of(entry: &Path) -> io::Result<PathBuf> {
 
 /// Like [`files_of`], for a pod. First gives the entry the layout and size of its PersistentVolume.
 pub fn prepare(entry: &Path, layout: Layout, reservation: Reservation) -> Result<PathBuf> {
+    if let Some(image) = Image::at(entry).filter(|_| layout != Layout::Replicated) {
+        image.erase_replica_metadata()?;
+    }
     match layout {
         Layout::Directory => Ok(files_of(entry)?),
         Layout::Sized => {
@@ -83,11 +86,46 @@ pub fn prepare(entry: &Path, layout: Layout, reservation: Reservation) -> Result
             }
             Ok(image.mount()?)
         }
-        // Only the replication protocol may mount it.
-        Layout::Replicated => {
-            convert(entry, reservation)?.files().context("waiting for this node's copy to become the primary")
-        }
+        Layout::Replicated => bail!("a replicated volume can be mounted only through its replica"),
     }
+}
+
+/// Makes an entry an unmounted image of at least this size, from which replication can start.
+pub(crate) fn prepare_first_copy(entry: &Path, reservation: Reservation) -> Result<()> {
+    let image = convert(entry, reservation)?;
+    if image.capacity()? < reservation.capacity_bytes {
+        image.erase_replica_metadata()?;
+        grow(entry, reservation)?;
+    }
+    if image.files().is_some() {
+        image.detach()?;
+    }
+    Ok(())
+}
+
+/// Puts a blank image in place. Whatever was there becomes an orphan, because it may have writes that no other copy has.
+pub(crate) fn allocate_second_copy(entry: &Path, reservation: Reservation) -> io::Result<()> {
+    let (_turn, Reservation { capacity_bytes, headroom_bytes }) = (Turn::take(entry), reservation);
+    if let Some(image) = Image::at(entry)
+        && image.is_blank()?
+    {
+        return image.extend(capacity_bytes, headroom_bytes).map(drop);
+    }
+    let name = entry.file_name().unwrap_or_default();
+    if entry.exists() {
+        detach(entry)?;
+        let seconds = process_runtime::clock::system().now().as_second();
+        let orphan = entry.with_file_name(format!("{}.{seconds}", name.display()));
+        let _disk = DISK.lock();
+        rename(entry, &orphan)?;
+        warn!(orphan = %orphan.display(), "kept a former copy of a volume; delete it with `stay volume purge`");
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(entry.with_file_name(DRAFTS))?;
+    let draft = entry.with_file_name(DRAFTS).join(name);
+    remove_draft(&draft)?;
+    Image::allocate(&draft, capacity_bytes, headroom_bytes)?;
+    let _disk = DISK.lock();
+    rename(&draft, entry)
 }
 
 /// Grows an image and its file system while pods use it.

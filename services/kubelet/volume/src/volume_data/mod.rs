@@ -20,7 +20,7 @@ mod handover;
 mod image_tests;
 pub mod images;
 pub mod import;
-mod in_use;
+pub(crate) mod in_use;
 mod plan;
 mod reconcile;
 mod reset;

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use api_client::{Client, Selection};
 use files::{Durability, file_tree};
 use kubelet_host::{mount_table::mounts_below, state_file, tasks};
-use objects::volume::local;
+use objects::{annotation::RESTORE_VOLUME, volume::local};
 use parking_lot::Mutex;
 use proto::{Kind, k8s::core::v1::PersistentVolume};
 use tracing::{info, warn};
@@ -144,8 +144,46 @@ impl VolumeData {
         .await
     }
 
+    /// Starts the retention of a copy if `last` shows that its claim was deleted. A peer has no finalizer to keep the volume.
+    pub(crate) async fn retire_if_released(&self, last: PersistentVolume) -> Result<()> {
+        let mut volumes = self.volumes().await?;
+        volumes.retain(|volume| !plan::is_released(volume));
+        volumes.push(last);
+        let now = process_runtime::clock::system().now().as_second();
+        self.locked(move |root| {
+            plan::retire(&inventory(root)?, &volumes).iter().try_for_each(|step| apply(root, step, now))
+        })
+        .await
+    }
+
+    /// The volumes that have files on this node.
     pub(super) async fn volumes(&self) -> Result<Vec<PersistentVolume>> {
-        let selection = Selection { labels: format!("{}={}", local::NODE, self.node), ..Selection::default() };
+        let root = self.root.clone();
+        let has_images = move || list(&root).map(|all| all.iter().any(|found| found.path(&root).is_file()));
+        if tasks::blocking(has_images).await?? {
+            self.owned_and_second_copies().await
+        } else {
+            self.labeled(local::NODE).await
+        }
+    }
+
+    pub(crate) async fn owned_and_second_copies(&self) -> Result<Vec<PersistentVolume>> {
+        let mut volumes = BTreeMap::new();
+        // A failover between two lists would hide a volume from both.
+        for label in [local::NODE, local::PEER, local::NODE] {
+            for mut volume in self.labeled(label).await? {
+                if local::peer(&volume) == Some(self.node.as_str()) {
+                    // An undo restores only the owner's copy.
+                    volume.meta_mut().annotations.remove(RESTORE_VOLUME);
+                }
+                volumes.insert(volume.meta().name.clone(), volume);
+            }
+        }
+        Ok(volumes.into_values().collect())
+    }
+
+    async fn labeled(&self, label: &str) -> Result<Vec<PersistentVolume>> {
+        let selection = Selection { labels: format!("{label}={}", self.node), ..Selection::default() };
         let listed = tokio::time::timeout(LIST_TIMEOUT, self.client.list("", selection)).await;
         Ok(listed.context("the API server is not responding")?.context("cannot list the node's volumes")?.0)
     }

@@ -33,6 +33,8 @@ pub struct Route {
     pub parents: Vec<(Key, Arc<Reference>)>,
     pub hostnames: Vec<String>,
     pub rules: Vec<Rule>,
+    /// Stand-ins for invalid rules that authenticate, whose requests must not reach another rule or route.
+    pub closed: Vec<Rule>,
     pub backends: Vec<BackendRef>,
     /// Why the first invalid rule is missing from `rules`.
     pub dropped: Option<Problem>,
@@ -40,6 +42,7 @@ pub struct Route {
     pub unresolved: Option<Problem>,
     pub tls_secret: Option<Key>,
     pub redirects_to_https: bool,
+    pub authenticates: bool,
 }
 
 #[derive(PartialEq, Eq)]
@@ -91,23 +94,20 @@ impl Route {
             redirects_to_https: annotations.get(HTTPS_REDIRECT_ANNOTATION).is_some_and(|value| value == "true"),
             ..Self::default()
         };
-        let mut is_closed = false;
-        for (index, rule) in spec.rules.into_iter().enumerate() {
+        for (index, mut rule) in spec.rules.into_iter().enumerate() {
             let name = if rule.name.is_empty() { index.to_string() } else { rule.name.clone() };
-            let authenticates =
-                rule.filters.iter().any(|filter| filter.r#type == "ExternalAuth" || basic_filter(filter).is_some());
-            match route.rule(key, rule, &policy) {
+            let matches: Result<Vec<Match>, Problem> =
+                std::mem::take(&mut rule.matches).into_iter().map(request_match).collect();
+            let protected = authenticates(&rule).then(|| matches.clone().unwrap_or_else(|_| whole_host()));
+            route.authenticates |= protected.is_some();
+            match matches.and_then(|matches| route.rule(key, rule, matches, &policy)) {
                 Ok(rule) => route.rules.push(rule),
                 Err(problem) => {
-                    is_closed |= authenticates;
+                    route.closed.extend(protected.map(|matches| Rule { matches, status: 500, ..Rule::default() }));
                     // Gateway API prescribes the first two words.
                     route.dropped.get_or_insert(unsupported(format!("Dropped Rule {name}: {}", problem.message)));
                 }
             }
-        }
-        if is_closed {
-            // The other rules would serve the requests of the dropped one without authentication.
-            route.rules.iter_mut().for_each(|rule| rule.status = 500);
         }
         route.parents.shrink_to_fit();
         route.rules.shrink_to_fit();
@@ -115,7 +115,13 @@ impl Route {
         route
     }
 
-    fn rule(&mut self, key: &Key, mut spec: spec::Rule, annotated: &Policy) -> Result<Rule, Problem> {
+    fn rule(
+        &mut self,
+        key: &Key,
+        mut spec: spec::Rule,
+        matches: Vec<Match>,
+        annotated: &Policy,
+    ) -> Result<Rule, Problem> {
         if let Some(field) = spec.unknown.keys().next() {
             return Err(unsupported(format!("the field {field} is not supported")));
         }
@@ -125,7 +131,6 @@ impl Route {
             ..annotated.clone()
         };
         spec.filters.retain(|filter| !self.add_authentication(key, filter, &mut policy));
-        let matches = spec.matches.into_iter().map(request_match).collect::<Result<_, _>>()?;
         let mut rule = Rule { matches, policy: boxed(policy), ..Rule::default() };
         rule.matches.shrink_to_fit();
         rule.filters = self.filters(key, spec.filters, &mut rule.status)?;
@@ -224,6 +229,16 @@ impl Route {
         }
         Ok(boxed(filters))
     }
+}
+
+fn authenticates(rule: &spec::Rule) -> bool {
+    let mut filters = rule.filters.iter().chain(rule.backend_refs.iter().flat_map(|backend| &backend.filters));
+    filters.any(|filter| filter.r#type == "ExternalAuth" || basic_filter(filter).is_some())
+}
+
+/// Matches every request, ahead of all other rules.
+pub fn whole_host() -> Vec<Match> {
+    vec![Match { priority: i32::MAX, ..Match::default() }]
 }
 
 /// Boxes a part of a rule, unless it is empty.

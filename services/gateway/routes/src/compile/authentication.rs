@@ -1,6 +1,6 @@
 //! Resolves the Secrets and servers with which rules authenticate. A rule that cannot authenticate is closed.
 
-use gateway_table::{BackendTls, BasicAuth, Message, Policy, Rule, UNAUTHENTICATED};
+use gateway_table::{Attachment, BackendTls, BasicAuth, Message, Policy, Rule, Table, UNAUTHENTICATED};
 use objects::gateway::SHARED_NAMESPACE;
 
 use super::{backends::Backends, references::Resolver};
@@ -8,8 +8,9 @@ use crate::{
     access::Server,
     desired::Problem,
     entry::Content,
+    ingress::closed,
     key::{Key, Kind},
-    route::{BackendRef, Transport},
+    route::{BackendRef, Transport, whole_host},
 };
 
 const REASON: &str = "InvalidAuthentication";
@@ -39,6 +40,22 @@ pub fn authenticate(backends: &mut Backends<'_>, from: &Key, rules: &mut [Rule])
         first = first.or(problem);
     }
     first
+}
+
+/// Closes the hosts of a restricted route that exceeds its budget, because their other routes would serve its paths.
+/// There is one entry per host, however many routes are rejected.
+pub fn block_hosts(table: &mut Table, attachments: &[Attachment]) {
+    for Attachment { listener, hostnames } in attachments {
+        for host in hostnames.iter().map(Some).chain(hostnames.is_empty().then_some(None)) {
+            let route = table.routes.entry(format!("blocked/{}", host.map_or("", String::as_str))).or_default();
+            route.rules = vec![closed(whole_host())];
+            if route.attachments.iter().all(|attachment| attachment.listener != *listener) {
+                route
+                    .attachments
+                    .push(Attachment { listener: listener.clone(), hostnames: Vec::from_iter(host.cloned()) });
+            }
+        }
+    }
 }
 
 /// `Ok` may have a problem that affects only some users.

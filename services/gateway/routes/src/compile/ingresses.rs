@@ -6,7 +6,7 @@ use gateway_table::{self as table, Attachment, PathKind, Protocol, Route, Rule, 
 use objects::gateway::{CertificateState, Report};
 
 use super::{
-    authentication::authenticate,
+    authentication::{authenticate, block_hosts},
     gateway::Gateway,
     ownership::Claim,
     shared::{Shared, redirect_to_https},
@@ -167,13 +167,7 @@ impl<'a> Ingresses<'a> {
         }
         if let Err(problem) = gateway.backends.budget.charge_route(key, 1, &rules) {
             if rules.iter().any(is_restricted) {
-                // Another Ingress for this host would otherwise serve these paths without the restriction.
-                let matches = vec![table::Match { priority: i32::MAX, ..table::Match::default() }];
-                let rules = vec![Rule { matches, status: 503, ..Rule::default() }];
-                gateway
-                    .table
-                    .routes
-                    .insert(format!("blocked/{name}"), Route { attachments, rules, ..Route::default() });
+                block_hosts(&mut gateway.table, &attachments);
             }
             return Err(problem);
         }

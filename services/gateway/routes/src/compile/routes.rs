@@ -6,7 +6,7 @@ use gateway_table::{self as table, Attachment};
 use objects::gateway::{CertificateState, Report};
 
 use super::{
-    authentication::authenticate,
+    authentication::{authenticate, block_hosts},
     gateway::Gateway,
     ledger::Total,
     listeners::Listener,
@@ -63,10 +63,13 @@ impl<'a> Candidate<'a> {
             .as_ref()
             .filter(|_| hosts.is_empty())
             .or(route.dropped.as_ref().filter(|_| route.rules.is_empty()));
-        let mut rules = route.rules.clone();
+        let mut rules = [route.closed.as_slice(), route.rules.as_slice()].concat();
         let unauthenticated = authenticate(&mut gateway.backends, key, &mut rules);
         let oversized = gateway.backends.budget.charge_route(key, hosts.len(), &rules).err();
         let invalid = invalid.or(oversized.as_ref());
+        if invalid.is_some() && route.authenticates && (conflict.is_none() || !hosts.is_empty()) {
+            self.close(gateway, &hosts, oversized.is_some());
+        }
         let partial = route.dropped.as_ref().or(conflict.as_ref());
         let unresolved = gateway
             .backends
@@ -113,6 +116,29 @@ impl<'a> Candidate<'a> {
         if !compiled.attachments.is_empty() && !compiled.rules.is_empty() {
             gateway.backends.serve(key, &route.backends);
             gateway.table.routes.insert(key.id(), compiled);
+        }
+    }
+
+    /// Keeps the requests of a rejected route from the other routes of its hosts.
+    fn close(self, gateway: &mut Gateway<'a>, hosts: &[&str], is_oversized: bool) {
+        let mut attachments: Vec<Attachment> = Vec::new();
+        for (parent, reference) in &self.route.parents {
+            if let Some(Ok(listeners)) = gateway.parents.get(parent)
+                && let Ok(selected) = self.select(gateway.resolver, parent, reference, listeners)
+            {
+                // Without a matching listener, there is nothing to close.
+                let _ = bind(selected, hosts, &mut attachments);
+            }
+        }
+        attachments.retain(|attachment| gateway.table.listeners.contains_key(&attachment.listener));
+        if is_oversized {
+            block_hosts(&mut gateway.table, &attachments);
+        } else if !attachments.is_empty() {
+            let (rules, created) = (self.route.closed.clone(), self.created);
+            gateway
+                .table
+                .routes
+                .insert(self.key.id(), table::Route { attachments, rules, created, ..table::Route::default() });
         }
     }
 

@@ -43,7 +43,15 @@ fn basic_authentication_follows_its_secret() {
 }
 
 #[test]
-fn invalid_rule_with_authentication_closes_its_route() {
+fn invalid_rule_with_authentication_keeps_its_requests() {
+    for (path, expected) in
+        [("{value: /admin}", ("/admin", 0)), ("{type: RegularExpression, value: '('}", ("", i32::MAX))]
+    {
+        let cluster = with_route(&format!("{{matches: [{{path: {path}}}], retry: {{}}, filters: [{BASIC}]}}"));
+        assert_eq!(cluster.route_condition("a/r", "Accepted"), "False/UnsupportedValue");
+        let Rule { matches, status, .. } = rule(&cluster);
+        assert_eq!((*status, (matches[0].path.as_str(), matches[0].priority)), (500, expected));
+    }
     assert_eq!(rule(&with_route(&format!("{{}}, {{retry: {{}}, filters: [{BASIC}]}}"))).status, 500);
 }
 

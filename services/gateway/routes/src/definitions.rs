@@ -71,6 +71,25 @@ const APPROVAL: &str = "https://github.com/kubernetes-sigs/gateway-api";
 /// The field number of custom objects in [`Object`].
 const CUSTOM_ARM: u32 = 9;
 
+/// The CRDs of 0.4 lack this annotation, and the `ExternalAuth` filter.
+const REVISION: &str = "forestay.dev/schema-revision";
+
+/// Whether this is the HTTPRoute CRD of 0.4, and nobody has edited its spec.
+pub fn is_outdated(definition: &ObjectMeta) -> bool {
+    is_built_in(definition)
+        && definition.name.starts_with("httproutes.")
+        && definition.generation <= 1
+        && !definition.annotations.contains_key(REVISION)
+}
+
+/// The merge patch for an outdated CRD.
+pub fn upgrade(name: &str) -> Option<Value> {
+    let current = definition(name)?;
+    Some(
+        json!({"metadata": {"annotations": current["metadata"]["annotations"]}, "spec": {"versions": current["spec"]["versions"]}}),
+    )
+}
+
 pub fn is_built_in(definition: &ObjectMeta) -> bool {
     definition.annotations.get(API_APPROVED).is_some_and(|approval| approval == APPROVAL)
 }
@@ -132,7 +151,7 @@ fn definition(name: &str) -> Option<Value> {
         })
     };
     let versions: Value = resource["versions"].as_array()?.iter().enumerate().map(version).collect();
-    let annotations = json!({API_APPROVED: APPROVAL, format!("{GROUP}/bundle-version"): "v1.6.1", format!("{GROUP}/channel"): "standard"});
+    let annotations = json!({API_APPROVED: APPROVAL, REVISION: "2", format!("{GROUP}/bundle-version"): "v1.6.1", format!("{GROUP}/channel"): "standard"});
     let names = json!({"plural": plural, "kind": resource["kind"], "shortNames": resource["shortNames"], "categories": ["gateway-api"]});
     let scope = resource["scope"].as_str().unwrap_or("Namespaced");
     Some(json!({

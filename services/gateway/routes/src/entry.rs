@@ -67,6 +67,7 @@ pub struct Entry {
 pub enum Content {
     Definition {
         is_built_in: bool,
+        is_outdated: bool,
     },
     Class {
         is_ours: bool,
@@ -143,7 +144,10 @@ impl Entry {
         let (raw, mut status) = (&object.raw[..], String::new());
         let list = |name| meta.annotations.get(name).map(|list| ingress::split(list)).unwrap_or_default();
         let content = match key.kind {
-            Kind::Definition => Content::Definition { is_built_in: definitions::is_built_in(&meta) },
+            Kind::Definition => Content::Definition {
+                is_built_in: definitions::is_built_in(&meta),
+                is_outdated: definitions::is_outdated(&meta),
+            },
             Kind::GatewayClass => {
                 let class: spec::Class = custom(raw, &mut status)?;
                 Content::Class {

@@ -81,6 +81,9 @@ pub fn plan(snapshot: &Snapshot, compiled: &Compiled, key: &Key, now: i64) -> Op
                 changes.iter().map(|(host, owner)| (host.replace('*', "_"), json!(owner))).collect();
             Some(patch(entry, json!({"data": data}), Vec::new()))
         }
+        (_, Content::Definition { is_outdated: true, .. }) => {
+            Some(patch(entry, definitions::upgrade(&key.name)?, Vec::new()))
+        }
         _ => None,
     }
 }

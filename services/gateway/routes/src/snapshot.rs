@@ -85,7 +85,7 @@ impl Snapshot {
     pub fn missing_definitions(&self) -> Vec<Key> {
         if self
             .all(Kind::Definition)
-            .any(|(_, entry)| matches!(entry.content, Content::Definition { is_built_in: false }))
+            .any(|(_, entry)| matches!(entry.content, Content::Definition { is_built_in: false, .. }))
         {
             return Vec::new();
         }

@@ -94,3 +94,15 @@ fn service_that_pods_might_not_reach_requires_a_grant() {
         assert_eq!(rule(&cluster).status, 503, "{fields}");
     }
 }
+
+#[test]
+fn only_the_unedited_built_in_definition_gains_the_filter() {
+    let name = "httproutes.gateway.networking.k8s.io";
+    for (suffix, generation, is_updated) in [("", 1, true), ("", 2, false), ("/pull/1", 1, false)] {
+        let approval = format!("https://github.com/kubernetes-sigs/gateway-api{suffix}");
+        let metadata = json!({"generation": generation, "annotations": {"api-approved.kubernetes.io": approval}});
+        let mut cluster = Cluster::new();
+        cluster.apply(Kind::Definition, name, &format!("metadata: {metadata}"));
+        assert_eq!(cluster.objects[&key(Kind::Definition, name)].to_string().contains("ExternalAuth"), is_updated);
+    }
+}

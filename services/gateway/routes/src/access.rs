@@ -18,8 +18,8 @@ pub enum Server<'a> {
         port: &'a str,
         uses_tls: bool,
     },
-    /// The proxy looks the URL up among its routes.
-    Gateway,
+    /// The proxy looks the URL up among its routes. `None` stands for the request's own host.
+    Gateway(Option<String>),
 }
 
 impl<'a> Server<'a> {
@@ -36,14 +36,22 @@ impl<'a> Server<'a> {
         let host = host.trim_end_matches('.').replace(['{', '}'], "").to_ascii_lowercase();
         let labels: Vec<&str> = host.split('.').collect();
         match labels[..] {
-            ["$host" | "$http_host" | "$best_http_host" | "$server_name"] => Some(Self::Gateway),
+            ["$host" | "$http_host" | "$best_http_host" | "$server_name"] => Some(Self::Gateway(None)),
             _ if !objects::validate::dns_subdomain(&host).is_empty() => None,
             [name, namespace, "svc", ..] => {
                 Some(Self::Service { service: Key::new(Kind::Service, namespace, name), port, uses_tls })
             }
-            [_, .., last] if !last.starts_with(|c: char| c.is_ascii_digit()) => Some(Self::Gateway),
+            [_, .., last] if !last.starts_with(|c: char| c.is_ascii_digit()) => Some(Self::Gateway(Some(host.clone()))),
             _ => None,
         }
+    }
+}
+
+/// The host name in the authentication URL of `rule`, if the Gateway has to serve it.
+pub fn server_host(rule: &Rule) -> Option<String> {
+    match Server::of(&rule.policy.as_ref()?.external_auth.as_ref()?.url)? {
+        Server::Gateway(host) => host,
+        Server::Service { .. } => None,
     }
 }
 

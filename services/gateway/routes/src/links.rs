@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::{
-    access::add_references,
+    access::{add_references, server_host},
     compile::Resolver,
     entry::Content,
     hostname::{is_top_level, scope, scopes},
@@ -31,7 +31,7 @@ pub struct Links {
 #[derive(Debug, PartialEq, Eq)]
 struct References {
     objects: Vec<Key>,
-    /// The host names that the route may claim on the shared Gateway.
+    /// The host names that the route may claim on the shared Gateway, and that of its authentication server.
     hosts: Vec<String>,
 }
 
@@ -52,8 +52,9 @@ impl References {
                 objects.extend(ingress.hosts.values().filter_map(|host| host.secret.clone()));
                 objects.extend(ingress.upstream_tls.as_ref().and_then(|tls| tls.secret.clone()));
                 let paths = ingress.hosts.values().flat_map(|host| &host.paths);
+                let server = paths.clone().find_map(|path| server_host(&path.rule));
                 add_references(key, paths.map(|path| &path.rule), &mut objects);
-                (&ingress.backends, ingress.hosts.keys().cloned().collect())
+                (&ingress.backends, ingress.hosts.keys().cloned().chain(server).collect())
             }
             _ => return None,
         };

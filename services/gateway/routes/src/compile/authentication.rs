@@ -3,7 +3,7 @@
 use gateway_table::{Attachment, BackendTls, BasicAuth, Message, Policy, Rule, Table, UNAUTHENTICATED};
 use objects::gateway::SHARED_NAMESPACE;
 
-use super::{backends::Backends, references::Resolver};
+use super::{gateway::Gateway, references::Resolver};
 use crate::{
     access::Server,
     desired::Problem,
@@ -20,14 +20,14 @@ const FORMATS: &str =
 const COPIES_BYTES_MAX: usize = 1 << 20;
 
 /// Completes the policies of `rules`, and returns the first problem.
-pub fn authenticate(backends: &mut Backends<'_>, from: &Key, rules: &mut [Rule]) -> Option<Problem> {
+pub fn authenticate(gateway: &mut Gateway<'_>, from: &Key, rules: &mut [Rule]) -> Option<Problem> {
     let (mut first, mut bytes) = (None, 0);
     for rule in rules {
         let Some(policy) = rule.policy.as_deref_mut().filter(|policy| policy.authenticates()) else { continue };
         let resolved = if bytes > COPIES_BYTES_MAX {
             Err(Problem::new(REASON, "there are too many paths for this number of users; combine some paths"))
         } else {
-            resolve(backends, from, policy)
+            resolve(gateway, from, policy)
         };
         bytes += policy.encoded_len();
         let problem = resolved.unwrap_or_else(|Problem { reason, message }| {
@@ -59,12 +59,12 @@ pub fn block_hosts(table: &mut Table, attachments: &[Attachment]) {
 }
 
 /// `Ok` may have a problem that affects only some users.
-fn resolve(backends: &mut Backends<'_>, from: &Key, policy: &mut Policy) -> Result<Option<Problem>, Problem> {
+fn resolve(gateway: &mut Gateway<'_>, from: &Key, policy: &mut Policy) -> Result<Option<Problem>, Problem> {
     policy.denied_sources.push(UNAUTHENTICATED.to_owned());
     if let Some(external) = policy.external_auth.as_deref_mut().filter(|external| external.filter.is_none()) {
-        external.backend = server_backend(backends, from, &external.url)?;
+        external.backend = server_backend(gateway, from, &external.url)?;
     }
-    policy.basic_auth.as_deref_mut().map_or(Ok(None), |basic| read_users(backends.resolver, from, basic))
+    policy.basic_auth.as_deref_mut().map_or(Ok(None), |basic| read_users(gateway.resolver, from, basic))
 }
 
 fn read_users(resolver: &Resolver<'_>, from: &Key, basic: &mut BasicAuth) -> Result<Option<Problem>, Problem> {
@@ -85,7 +85,7 @@ fn read_users(resolver: &Resolver<'_>, from: &Key, basic: &mut BasicAuth) -> Res
 }
 
 /// The key of the backend for `url`, which is empty for a host of the Gateway.
-fn server_backend(backends: &mut Backends<'_>, from: &Key, url: &str) -> Result<String, Problem> {
+fn server_backend(gateway: &mut Gateway<'_>, from: &Key, url: &str) -> Result<String, Problem> {
     let server = Server::of(url).ok_or_else(|| {
         Problem::new(
             REASON,
@@ -93,8 +93,8 @@ fn server_backend(backends: &mut Backends<'_>, from: &Key, url: &str) -> Result<
         )
     })?;
     let Server::Service { service, port, uses_tls } = server else { return Ok(String::new()) };
-    if let Err(problem) = backends.resolver.permit(from, &service)
-        && let Some(obstacle) = obstacle(backends.resolver, from, &service)
+    if let Err(problem) = gateway.resolver.permit(from, &service)
+        && let Some(obstacle) = obstacle(gateway, from, &service)
     {
         return Err(Problem::new(problem.reason, format!("{}, because {obstacle}", problem.message)));
     }
@@ -103,19 +103,23 @@ fn server_backend(backends: &mut Backends<'_>, from: &Key, url: &str) -> Result<
     let tls = uses_tls.then(|| BackendTls { server_name, skip_verification: true, ..BackendTls::default() });
     let mut reference = BackendRef::new(from, service, port.to_owned(), Transport::Stream);
     reference.id.push_str(if uses_tls { "+auth+tls" } else { "+auth" });
-    backends.serve_permitted(from, &reference, tls)?;
+    gateway.backends.serve_permitted(from, &reference, tls)?;
     Ok(reference.id)
 }
 
 /// Why pods in the namespace of `from` might be unable to reach what the proxy reaches through `service`.
-fn obstacle(resolver: &Resolver<'_>, from: &Key, service: &Key) -> Option<&'static str> {
-    let snapshot = resolver.snapshot;
+fn obstacle(gateway: &Gateway<'_>, from: &Key, service: &Key) -> Option<&'static str> {
+    let (resolver, snapshot) = (gateway.resolver, gateway.resolver.snapshot);
     let Some(Content::Service { selector, .. }) = resolver.get(service) else { return None };
     if &*service.namespace == SHARED_NAMESPACE {
         return Some("system Services can lead to nodes");
     }
     if selector.is_empty() || snapshot.endpoints(service).any(|endpoint| !endpoint.is_selected) {
         return Some("its endpoints do not come from a pod selector");
+    }
+    let own = &gateway.reachability.addresses;
+    if snapshot.endpoints(service).any(|endpoint| own.contains(&endpoint.address.ip().to_string())) {
+        return Some("its pods use the network of a gateway node");
     }
     let is_isolated = snapshot.isolations(&from.namespace).any(|policy| policy.restricts_egress)
         || snapshot.isolations(&service.namespace).any(|policy| policy.may_protect(selector));

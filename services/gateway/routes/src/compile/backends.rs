@@ -20,7 +20,7 @@ use crate::{
 const NOT_FOUND: &str = "BackendNotFound";
 
 pub struct Backends<'a> {
-    pub resolver: &'a Resolver<'a>,
+    resolver: &'a Resolver<'a>,
     gateway: &'a Key,
     pub client_certificate: Result<Option<&'a KeyPair>, Problem>,
     /// Each with its size in the table.

@@ -12,8 +12,10 @@ use super::{
     shared::{Shared, redirect_to_https},
 };
 use crate::{
+    access::server_host,
     desired::{Desired, Problem, truncated},
     entry::Content,
+    hostname::covers,
     ingress::{Canary, Host, HttpsRedirect, Ingress, closed, is_restricted},
     key::{Key, Kind},
     route::Transport,
@@ -160,10 +162,12 @@ impl<'a> Ingresses<'a> {
         shared.owners.check(name, &key.namespace)?;
         let mut attachments = attachments(gateway, &key.namespace, name)?;
         let (id, mut rules) = (format!("{}/{name}", key.id()), self.rules(&key.namespace, name, host, report));
-        if let Some(problem) = authenticate(&mut gateway.backends, key, &mut rules)
-            && !report.errors.contains(&problem.message)
+        let server = rules.iter().find_map(server_host).filter(|server| !covers(name, server));
+        let unserved = server.and_then(|server| shared.authentication_problem(&server, &key.namespace));
+        if let Some(message) = authenticate(gateway, key, &mut rules).map(|problem| problem.message).or(unserved)
+            && !report.errors.contains(&message)
         {
-            report.errors.push(problem.message);
+            report.errors.push(message);
         }
         if let Err(problem) = gateway.backends.budget.charge_route(key, 1, &rules) {
             if rules.iter().any(is_restricted) {

@@ -92,6 +92,10 @@ impl<'a> Owners<'a> {
         !respects_claims || binding.find_map(|scope| self.claimed.get(scope)).is_none_or(|owner| *owner == namespace)
     }
 
+    pub fn is_reserved(&self, host: &str) -> bool {
+        scopes(host).any(|scope| self.reserved.contains_key(scope))
+    }
+
     /// Checks that `namespace` may use `host`. Rules without a host belong to nobody.
     pub fn check(&self, host: &str, namespace: &str) -> Result<(), Problem> {
         if let Some(reason) = self.refused.get(namespace).and_then(|hosts| hosts.get(host)) {

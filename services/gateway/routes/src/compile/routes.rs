@@ -64,7 +64,7 @@ impl<'a> Candidate<'a> {
             .filter(|_| hosts.is_empty())
             .or(route.dropped.as_ref().filter(|_| route.rules.is_empty()));
         let mut rules = [route.closed.as_slice(), route.rules.as_slice()].concat();
-        let unauthenticated = authenticate(&mut gateway.backends, key, &mut rules);
+        let unauthenticated = authenticate(gateway, key, &mut rules);
         let oversized = gateway.backends.budget.charge_route(key, hosts.len(), &rules).err();
         let invalid = invalid.or(oversized.as_ref());
         if invalid.is_some() && route.authenticates && (conflict.is_none() || !hosts.is_empty()) {

@@ -100,6 +100,18 @@ impl<'a> Shared<'a> {
         self.template.clone()
     }
 
+    /// Why the proxy will not send the authentication requests of `namespace` to `host`.
+    pub fn authentication_problem(&self, host: &str, namespace: &str) -> Option<String> {
+        let cause = if !self.hosts.contains_key(host) {
+            "has no route on this Gateway; add one"
+        } else if self.owners.check(host, namespace).is_err() && !self.owners.is_reserved(host) {
+            "belongs to another namespace; ask an administrator to reserve it for that namespace"
+        } else {
+            return None;
+        };
+        Some(format!("requests get status 500, because the auth-url host {host} {cause}, or use SERVICE.NAMESPACE.svc"))
+    }
+
     /// Provides the certificate of an owned host, if it is attached to a listener with automatic certificates.
     pub fn secure(
         &mut self,

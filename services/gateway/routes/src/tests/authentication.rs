@@ -77,12 +77,18 @@ fn authentication_url_cannot_name_an_address() {
 fn service_that_pods_might_not_reach_requires_a_grant() {
     let slice = "metadata: {labels: {kubernetes.io/service-name: web}}, \
         ports: [{name: http, port: 80}], endpoints: [{addresses: [192.0.2.7]}]";
+    let on_node = slice
+        .replace("192.0.2.7", "192.0.2.1")
+        .replace("web}", "web, endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}");
+    let in_pod = on_node.replace("192.0.2.1", "10.0.0.1");
     let grant = "spec: {from: [{group: networking.k8s.io, kind: Ingress, namespace: a}], to: [{kind: Service}]}";
     for (kind, name, fields, status) in [
         (Kind::NetworkPolicy, "b/p", "spec: {policyTypes: [Ingress], podSelector: {matchLabels: {app: db}}}", 0),
         (Kind::NetworkPolicy, "b/p", "spec: {policyTypes: [Ingress]}", 503),
         (Kind::NetworkPolicy, "a/p", "spec: {policyTypes: [Egress]}", 503),
         (Kind::EndpointSlice, "b/manual", slice, 503),
+        (Kind::EndpointSlice, "b/node", on_node.as_str(), 503),
+        (Kind::EndpointSlice, "b/pod", in_pod.as_str(), 0),
         (Kind::Service, "b/web", "spec: {selector: null}", 503),
     ] {
         let mut cluster = with_auth_url("http://web.b.svc.cluster.local/check");
@@ -105,4 +111,17 @@ fn only_the_unedited_built_in_definition_gains_the_filter() {
         cluster.apply(Kind::Definition, name, &format!("metadata: {metadata}"));
         assert_eq!(cluster.objects[&key(Kind::Definition, name)].to_string().contains("ExternalAuth"), is_updated);
     }
+}
+
+#[test]
+fn unserved_authentication_host_is_reported() {
+    let mut cluster = with_auth_url("https://login.test/check");
+    let errors = |cluster: &Cluster| cluster.report(Kind::Ingress, "a/r").unwrap().errors.concat();
+    assert!(cluster.events.concat().contains("login.test has no route"));
+    cluster.apply(Kind::HttpRoute, "b/login", &format!("spec: {{{SHARED}, hostnames: [login.test], {TO_WEB}}}"));
+    assert!(errors(&cluster).contains("belongs to another namespace"));
+    cluster.apply(Kind::Namespace, "b", "metadata: {annotations: {forestay.dev/gateway-hosts: login.test}}");
+    assert_eq!(errors(&cluster), "");
+    cluster.delete(Kind::HttpRoute, "b/login");
+    assert!(errors(&cluster).contains("has no route"));
 }

@@ -24,6 +24,9 @@ use tokio::{
 use crate::{
     config::visits::Visit,
     connections::Connection,
+    exchange::Exchange,
+    failure::Failure,
+    forward::Attempts,
     headers,
     request::{self, Http1},
     state::{Session, Worker},
@@ -88,8 +91,12 @@ async fn send(worker: Arc<Worker>, Visit { port, tls, host, path }: Visit) -> Op
         let handling = request::handle(&session, request, Some(Http1 { has_length: false, upgrade: Arc::default() }));
         let sender = sender.clone();
         async move {
-            let response = handling.await?;
-            if let Some(exchange) = &response.body().exchange {
+            let mut response = handling.await?;
+            if let Some(exchange) = &mut response.body_mut().exchange {
+                if let Err(failure) = connect_behind_login(exchange).await {
+                    exchange.status = Some(failure.status().as_u16());
+                    exchange.failure = Some(failure);
+                }
                 let _ = sender.send(Outcome::default().describing(&exchange.summary()));
             }
             Ok::<_, Infallible>(response)
@@ -106,4 +113,25 @@ async fn send(worker: Arc<Worker>, Visit { port, tls, host, path }: Visit) -> Op
             Some(Outcome { time_ms, reason, method, host, path, ..Outcome::default() })
         }
     }
+}
+
+/// If a login stopped the request, tests whether the backend accepts a connection. No request is sent on it.
+async fn connect_behind_login(exchange: &mut Exchange) -> Result<(), Failure> {
+    let Some(rule) = exchange.rule.clone() else { return Ok(()) };
+    let target = rule.choose_target();
+    let was_stopped = exchange.endpoint.is_none() && exchange.status.is_some_and(|status| status < 500);
+    let redirects = rule.filters(target).any(|filters| filters.redirect.is_some());
+    if rule.policy().authentication.is_none() || !was_stopped || redirects {
+        return Ok(());
+    }
+    let worker = exchange.session.worker.clone();
+    let name = rule.targets[target.ok_or(Failure::NoBackend)?].backend.as_str();
+    let backend = worker.config.read().backends.get(name).cloned().ok_or(Failure::NoBackend)?;
+    let payer = exchange.assign(backend.name.clone());
+    payer.admit()?;
+    let mut attempts = Attempts::new(&worker, &payer, backend, rule.policy());
+    let result = attempts.dial().await.map(drop);
+    // With an endpoint and no failure, the login's status would count as the backend's.
+    exchange.endpoint = attempts.address.filter(|_| result.is_err());
+    result
 }

@@ -160,8 +160,12 @@ impl Outcome {
             self.method.push_str(shortened(method.as_str()));
             self.path.push_str(shortened(uri.path()));
         }
-        if let Some(Failure::Backend(cause)) = exchange.failure {
-            self.detail.push_str(shortened(cause));
+        match exchange.failure {
+            Some(Failure::Backend(cause)) => self.detail.push_str(shortened(cause)),
+            Some(Failure::Authentication(cause)) => {
+                self.detail.push_str(shortened(&format!("authentication server: {cause}")))
+            }
+            _ => {}
         }
         self
     }

@@ -46,9 +46,8 @@ impl Subrequest {
         }
         let backend = if settings.backend.is_empty() && !settings.is_filter() {
             let host = headers::hostname(&authority)?;
-            route(config, exchange, &host, &url, &mut head).ok_or_else(|| format!(
-                "no route without authentication serves the authentication URL on host {host}; add one in this namespace, or use the URL of a Service"
-            ))
+            route(config, exchange, &host, &url, &mut head)
+                .ok_or_else(|| format!("its URL needs a route without a login, in this namespace, for host {host}"))
         } else {
             config.backends.get(settings.backend.as_str()).cloned().ok_or_else(|| Failure::NoBackend.to_string())
         };

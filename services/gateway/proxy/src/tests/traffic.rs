@@ -1,6 +1,6 @@
 //! The records of a route's requests, and its check.
 
-use gateway_table::Policy;
+use gateway_table::{ExternalAuth, Policy};
 use prost::Message as _;
 use tokio::net::TcpSocket;
 
@@ -48,4 +48,20 @@ async fn check_obeys_restrictions_skips_other_routes_and_is_not_counted() {
     assert_eq!(checks, [("/", 200, "Response"), ("/dead", 502, "Refused"), ("/private", 403, "Gateway")]);
     assert!(proxy.control.take_traffic().await.unwrap().is_empty());
     assert!(proxy.control.check("Ingress/shop").await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn check_finds_a_dead_backend_behind_a_login() {
+    let (mut proxy, _closed) = start().await;
+    let mut rules = vec![rule("/", "a"), rule("/dead", "dead")];
+    for protected in &mut rules {
+        protected.policy = Some(Box::new(Policy { basic_auth: Some(Box::default()), ..Policy::default() }));
+    }
+    let server = ExternalAuth { url: "http://login.test/".into(), backend: "dead".into(), ..ExternalAuth::default() };
+    rules.push(with_policy("/sso", Policy { external_auth: Some(Box::new(server)), ..Policy::default() }));
+    proxy.change(|table| table.routes.insert(format!("{ROUTE}/shop.test"), route(&["shop.test"], rules))).await;
+    let report = Report::decode_length_delimited(proxy.control.check(ROUTE).await.unwrap().as_slice()).unwrap();
+    let checks = Vec::from_iter(report.checks.iter().map(|one| (one.status, one.reason.as_str())));
+    assert_eq!(checks, [(401, "Gateway"), (502, "Refused"), (500, "Gateway")]);
+    assert!(report.checks[2].detail.starts_with("authentication server: "));
 }

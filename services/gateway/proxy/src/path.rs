@@ -34,7 +34,7 @@ pub fn normalize(path: &str) -> Result<Cow<'_, str>, Failure> {
     if can_traverse(&normalized) { Err(INVALID) } else { Ok(Cow::Owned(normalized)) }
 }
 
-fn normalize_escapes(path: &str) -> Option<String> {
+pub fn normalize_escapes(path: &str) -> Option<String> {
     let mut normalized = String::with_capacity(path.len());
     let mut bytes = path.bytes();
     while let Some(mut byte) = bytes.next() {

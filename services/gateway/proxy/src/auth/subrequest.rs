@@ -14,8 +14,7 @@ use crate::{
     path, variables,
 };
 
-const ALWAYS_SENT: [&str; 5] =
-    ["authorization", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+const ALWAYS_SENT: [&str; 4] = ["authorization", "x-forwarded-for", "x-forwarded-proto", "x-real-ip"];
 /// A server may prefer these to the headers that the proxy sets, and a trusted load balancer may pass on a client's.
 const NEVER_SENT: [&str; 3] = ["x-forwarded-uri", "x-forwarded-method", "content-length"];
 
@@ -37,6 +36,8 @@ impl Subrequest {
         head.headers.clone_from(&original.headers);
         headers::remove_if(&mut head.headers, |name| !is_sent(settings, name));
         head.headers.insert(header::HOST, authority.clone());
+        // The server may choose its policy by this header, so it must name the host that was routed.
+        head.headers.insert(headers::FORWARDED_HOST, exchange.host.clone());
         if settings.is_filter() || head.method != Method::GET {
             head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
         }

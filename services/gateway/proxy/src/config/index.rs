@@ -196,6 +196,7 @@ impl Site {
         let sent = request.uri.path();
         !path::has_dot_segment(sent)
             && is_harmless(sent)
+            && path::normalize_escapes(sent).as_deref().is_some_and(is_harmless)
             && path::after_authority(sent).as_deref().is_none_or(is_harmless)
     }
 

@@ -25,7 +25,7 @@ fn external(settings: ExternalAuth) -> Rule {
 async fn ask(proxy: &mut Proxy, response: &str) -> (String, String) {
     let (listener, address) = listen().await;
     proxy.change(|table| table.backends.insert("b".into(), backend(&[address]))).await;
-    let headers = "Cookie: id=1\r\nX_User: forged\r\nX-Role: forged\r\nRemote_User: forged\r\nContent-Length: 2\r\n";
+    let headers = "X-Forwarded-Host: open.test\r\nCookie: id=1\r\nX_User: forged\r\nX-Role: forged\r\nRemote_User: forged\r\nContent-Length: 2\r\n";
     let client = proxy.connect(&(request("POST /x/../page?a=1", "shop.test", headers) + "hi")).await;
     let (mut server, _) = tokio::time::timeout(eventually::TIMEOUT, listener.accept()).await.unwrap().unwrap();
     let received = read_until(&mut server, "\r\n\r\n").await;
@@ -80,8 +80,9 @@ async fn external_filter_returns_the_servers_denial() {
     let filter = Some(AuthFilter { path_prefix: "/check/".into(), ..AuthFilter::default() });
     let mut proxy =
         Proxy::start(vec![external(ExternalAuth { backend: "b".into(), filter, ..ExternalAuth::default() })]).await;
+    proxy.change(|table| table.trusted_proxies = vec!["127.0.0.1".into()]).await;
     let (asked, response) = ask(&mut proxy, "302 Found\r\nLocation: /login").await;
-    has(asked, &["POST /check/page?a=1 ", "host: shop.test", "content-length: 0", "!cookie"]);
+    has(asked, &["POST /check/page?a=1 ", "host: shop.test", "content-length: 0", "!cookie", "!open.test"]);
     has(response, &["302 Found", "location: /login"]);
     has(ask(&mut proxy, "200 OK\r\nX-User: ann").await.1, &["x-user=ann", "!user=forged", "body=hi"]);
 }
@@ -142,6 +143,7 @@ async fn target_is_unchanged_unless_it_could_bypass_a_restriction() {
     let kept = ["/bucket//key", "/signature/https://images.test/a.png", "/caf%c3%a9", "/files/.%2Fa.txt", "//a?b=%2f"];
     let changed = [
         ("/admin//public", "/admin/public"),
+        ("/%61dmin//public", "/admin/public"),
         ("//x/admin", "/x/admin"),
         ("/admin/%2e./x", "/x"),
         ("/?q={\"a\":1}", "/?q={%22a%22:1}"),

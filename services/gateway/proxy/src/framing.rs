@@ -5,7 +5,7 @@
 //! depends on this module: for a pipelined request, which it misses, hyper's handling remains.
 
 use std::{
-    io::{self, IoSlice},
+    io::{self, BufRead as _, IoSlice},
     pin::Pin,
     sync::Arc,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -35,8 +35,8 @@ enum ScanState {
 }
 
 impl ScanState {
-    fn advance(mut self, bytes: &[u8]) -> Self {
-        for &byte in bytes {
+    fn advance(mut self, mut bytes: &[u8]) -> Self {
+        while let Some((&byte, rest)) = bytes.split_first() {
             self = match (self, byte) {
                 (Self::Done { .. }, _) => break,
                 (Self::Start, b'\r' | b'\n') => Self::Start,
@@ -51,9 +51,17 @@ impl ScanState {
                 }
                 _ => Self::OtherLine,
             };
+            bytes = if self == Self::OtherLine { &rest[line_length(rest)..] } else { rest };
         }
         self
     }
+}
+
+/// The number of bytes before the first line feed. `skip_until` compares whole words, unlike an iterator.
+pub fn line_length(bytes: &[u8]) -> usize {
+    let mut reader = bytes;
+    let skipped = reader.skip_until(b'\n').unwrap_or(0);
+    skipped - usize::from(bytes[..skipped].ends_with(b"\n"))
 }
 
 impl<S> LengthDetector<S> {

@@ -17,6 +17,8 @@ use bytes::Bytes;
 use percent_encoding::percent_encode_byte;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::framing::line_length;
+
 const UNREPORTED: u64 = u64::MAX;
 const UNKNOWN: u64 = u64::MAX - 1;
 
@@ -73,7 +75,7 @@ impl<S> QueryEscaper<S> {
                 (Position::LineStart, b'\n') => Position::Body(0),
                 (_, b'\n') => Position::LineStart,
                 (Position::LineStart | Position::Header, _) => {
-                    index += bytes[index + 1..].iter().take_while(|&&next| next != b'\n').count();
+                    index += line_length(&bytes[index + 1..]);
                     Position::Header
                 }
                 (Position::Query, b'"' | b'<' | b'>') => {

@@ -10,6 +10,10 @@ use std::{
 
 use futures::future::join_all;
 use gateway_table::namespace_of;
+use http::{
+    HeaderMap, Uri,
+    header::{LOCATION, SET_COOKIE},
+};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -18,7 +22,7 @@ use tokio::{
     io::{AsyncWriteExt as _, duplex},
     runtime::Handle,
     sync::{OnceCell, mpsc},
-    time::sleep,
+    time::timeout,
 };
 
 use crate::{
@@ -30,7 +34,7 @@ use crate::{
     headers,
     request::{self, Http1},
     state::{Session, Worker},
-    traffic::{Outcome, Report, UNANSWERED, shortened},
+    traffic::{Outcome, RESPONSE, Report, UNANSWERED, shortened},
 };
 
 /// No real connection has this address.
@@ -38,6 +42,7 @@ const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A route is checked at most this often, however many users ask.
 const INTERVAL: Duration = Duration::from_secs(1);
+const REDIRECTS_MAX: usize = 4;
 const RUNNING_PER_NAMESPACE_MAX: usize = 16;
 
 type EncodedReport = Arc<OnceCell<Vec<u8>>>;
@@ -58,7 +63,7 @@ impl Checks {
         let check = async move {
             let mut running = Vec::new();
             for visit in visits {
-                running.push(runtime.spawn(send(worker.clone(), visit)));
+                running.push(runtime.spawn(follow(worker.clone(), visit)));
             }
             let outcomes = join_all(running).await;
             report.checks = outcomes.into_iter().flatten().flatten().collect();
@@ -79,14 +84,58 @@ impl Checks {
     }
 }
 
-async fn send(worker: Arc<Worker>, Visit { port, tls, host, path }: Visit) -> Option<Outcome> {
+/// If the backend's redirects end in an error or a loop, the outcome has that status, and the last target as its detail.
+async fn follow(worker: Arc<Worker>, mut visit: Visit) -> Option<Outcome> {
+    let began = Instant::now();
+    let Ok(first) = timeout(TIMEOUT, send(worker.clone(), visit.clone())).await else {
+        let [reason, method, host, path] =
+            [UNANSWERED, "GET", shortened(&visit.host), shortened(&visit.path)].map(str::to_owned);
+        let time_ms = jiff::Timestamp::now().as_millisecond();
+        return Some(Outcome { time_ms, reason, method, host, path, ..Outcome::default() });
+    };
+    let (first, mut headers) = first?;
+    let (mut status, mut seen, mut has_cookie) = (first.status, Vec::new(), false);
+    while first.reason == RESPONSE && status / 100 == 3 && seen.len() < REDIRECTS_MAX {
+        let Some((target, detail)) = redirect(&visit, &headers) else { break };
+        seen.push(std::mem::replace(&mut visit.path, target));
+        // A browser would send the cookie back, and might get another response.
+        has_cookie |= headers.contains_key(SET_COOKIE);
+        if seen.contains(&visit.path) && !has_cookie {
+            return Some(Outcome { detail, ..first });
+        }
+        let next = timeout(TIMEOUT.saturating_sub(began.elapsed()), send(worker.clone(), visit.clone())).await;
+        let Some((next, next_headers)) = next.ok().flatten().filter(|(next, _)| next.reason == RESPONSE) else { break };
+        (status, headers) = (next.status, next_headers);
+        if status >= 500 || (status >= 400 && !has_cookie) {
+            return Some(Outcome { status, detail, ..first });
+        }
+    }
+    Some(first)
+}
+
+/// The target of a redirect within the same site, and its location without the query, which may contain a token.
+fn redirect(visit: &Visit, headers: &HeaderMap) -> Option<(String, String)> {
+    let location = headers.get(LOCATION)?.to_str().ok().filter(|text| !text.starts_with("//"))?;
+    let uri: Uri = location.parse().ok()?;
+    let is_same_site = uri.host().is_none_or(|host| {
+        host.eq_ignore_ascii_case(&visit.host)
+            && uri.port_u16().is_none_or(|port| port == visit.port)
+            // Plain HTTP normally redirects back to HTTPS.
+            && (uri.scheme_str() == Some("http") || (uri.scheme_str() == Some("https") && visit.tls.is_some()))
+    });
+    let target = uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
+    let shown = shortened(location.split(['?', '#', ';']).next()?).to_owned();
+    (is_same_site && target.starts_with('/')).then_some((target, shown))
+}
+
+async fn send(worker: Arc<Worker>, Visit { port, tls, host, path }: Visit) -> Option<(Outcome, HeaderMap)> {
     let connection = Connection::new(CLIENT, &worker.shared.budget, &worker.shared.meters);
     let peer_header = headers::address_value(CLIENT);
     let session = Arc::new(Session { worker, connection, port, tls, peer_header, port_header: port.into() });
     let head = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: forestay-check\r\nAccept: */*\r\n\r\n");
     let (mut client, server) = duplex(head.len());
     client.write_all(head.as_bytes()).await.ok()?;
-    let (sender, mut outcomes) = mpsc::unbounded_channel::<Outcome>();
+    let (sender, mut outcomes) = mpsc::unbounded_channel::<(Outcome, HeaderMap)>();
     let service = service_fn(move |request| {
         let handling = request::handle(&session, request, Some(Http1 { has_length: false, upgrade: Arc::default() }));
         let sender = sender.clone();
@@ -97,7 +146,8 @@ async fn send(worker: Arc<Worker>, Visit { port, tls, host, path }: Visit) -> Op
                     exchange.status = Some(failure.status().as_u16());
                     exchange.failure = Some(failure);
                 }
-                let _ = sender.send(Outcome::default().describing(&exchange.summary()));
+                let outcome = Outcome::default().describing(&exchange.summary());
+                let _ = sender.send((outcome, response.headers().clone()));
             }
             Ok::<_, Infallible>(response)
         }
@@ -106,12 +156,6 @@ async fn send(worker: Arc<Worker>, Visit { port, tls, host, path }: Visit) -> Op
     tokio::select! {
         outcome = outcomes.recv() => outcome,
         _ = serving => outcomes.try_recv().ok(),
-        () = sleep(TIMEOUT) => {
-            let [reason, method, host, path] =
-                [UNANSWERED, "GET", shortened(&host), shortened(&path)].map(str::to_owned);
-            let time_ms = jiff::Timestamp::now().as_millisecond();
-            Some(Outcome { time_ms, reason, method, host, path, ..Outcome::default() })
-        }
     }
 }
 

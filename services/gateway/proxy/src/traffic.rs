@@ -22,7 +22,7 @@ const DURATION_BUCKETS: usize = 16;
 /// A client that leaves earlier says nothing about the backend.
 const UNANSWERED_MIN: Duration = Duration::from_secs(3);
 pub const UNANSWERED: &str = "Unanswered";
-const RESPONSE: &str = "Response";
+pub const RESPONSE: &str = "Response";
 /// Parts of the errors of the kernel, rustls and hyper, with their reasons. The first match applies.
 const CONNECTION_ERRORS: [(&[&str], &str); 4] = [
     (&["Connection refused"], "Refused"),

@@ -12,6 +12,7 @@ const VISITS_MAX: usize = 8;
 /// Combinations of listener, host and path that are considered.
 const COMBINATIONS_MAX: usize = 256;
 
+#[derive(Clone)]
 pub struct Visit {
     pub port: u16,
     pub tls: Option<Arc<Listener>>,

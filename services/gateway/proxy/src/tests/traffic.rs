@@ -2,7 +2,7 @@
 
 use gateway_table::{ExternalAuth, Policy};
 use prost::Message as _;
-use tokio::net::TcpSocket;
+use tokio::{io::AsyncWriteExt as _, net::TcpSocket};
 
 use super::harness::*;
 use crate::traffic::Report;
@@ -64,4 +64,33 @@ async fn check_finds_a_dead_backend_behind_a_login() {
     let checks = Vec::from_iter(report.checks.iter().map(|one| (one.status, one.reason.as_str())));
     assert_eq!(checks, [(401, "Gateway"), (502, "Refused"), (500, "Gateway")]);
     assert!(report.checks[2].detail.starts_with("authentication server: "));
+}
+
+#[tokio::test]
+async fn check_follows_redirects_within_the_site() {
+    let (mut proxy, (listener, address)) = (Proxy::start(Vec::new()).await, listen().await);
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let head = read_until(&mut stream, "\r\n\r\n").await;
+            let reply = match head.split(' ').nth(1).unwrap() {
+                "/away" => "302 Found\r\nLocation: http://other.test/away",
+                "/broken" => "302 Found\r\nLocation: /broken/login?token=1",
+                "/cookie" => "302 Found\r\nLocation: /cookie\r\nSet-Cookie: a=b",
+                "/loop" => "302 Found\r\nLocation: http://shop.test/loop",
+                _ => "500 Error",
+            };
+            let response = format!("HTTP/1.1 {reply}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    let rules = Vec::from(["/away", "/broken", "/cookie", "/loop"].map(|path| rule(path, "site")));
+    proxy
+        .change(|table| {
+            table.backends.insert("site".into(), backend(&[address]));
+            table.routes.insert(ROUTE.into(), route(&["shop.test"], rules));
+        })
+        .await;
+    let report = Report::decode_length_delimited(proxy.control.check(ROUTE).await.unwrap().as_slice()).unwrap();
+    let checks = Vec::from_iter(report.checks.iter().map(|one| (one.status, one.detail.as_str())));
+    assert_eq!(checks, [(302, ""), (500, "/broken/login"), (302, ""), (302, "http://shop.test/loop")]);
 }

@@ -27,7 +27,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use crate::{directory::Directory, instance::Instance};
+use crate::{directory::Directory, instance::Instance, traffic};
 
 /// How often the proxy is probed and its logs are rotated.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -92,11 +92,12 @@ pub struct Runner {
     proxies: watch::Sender<Proxies>,
     sockets: Vec<Socket>,
     process: Option<Process>,
+    saved_routes: Option<String>,
 }
 
 impl Runner {
     pub fn new(options: Options, directory: Directory, proxies: watch::Sender<Proxies>) -> Self {
-        Self { options, directory, proxies, sockets: Vec::new(), process: None }
+        Self { options, directory, proxies, sockets: Vec::new(), process: None, saved_routes: None }
     }
 
     /// Takes over the newest process that is serving, and drains the others.
@@ -174,6 +175,13 @@ impl Runner {
 
     /// An outdated process is updated first, so that it keeps serving if its successor cannot start.
     async fn reconcile(&mut self, desired: &watch::Receiver<Desired>) -> Result<()> {
+        let routes = traffic::route_names(desired.borrow().table.table());
+        if self.saved_routes.as_ref() != Some(&routes) {
+            match traffic::save_route_names(&self.directory, &routes) {
+                Ok(()) => self.saved_routes = Some(routes),
+                Err(error) => warn!(%error, "cannot save the names of routes; new routes will have no traffic records"),
+            }
+        }
         let ports =
             desired.borrow().table.table().listeners.values().filter_map(|it| u16::try_from(it.port).ok()).collect();
         // Routes on the existing ports are updated even if this fails.

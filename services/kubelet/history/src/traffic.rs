@@ -65,6 +65,26 @@ impl TrafficHistory {
         has_changed
     }
 
+    /// Records a success if checks disprove all errors since the last one, so that an idle route is not checked forever.
+    /// Returns whether it did.
+    pub fn confirm(&mut self, checked: &RouteTraffic, now_ms: i64) -> bool {
+        let Some(route) = self.routes.get_mut(&key(&checked.kind, &checked.namespace, &checked.name)) else {
+            return false;
+        };
+        let open = Vec::from_iter(route.errors.iter().filter(|error| error.time_ms > route.last_success_ms));
+        let has_recovered = !open.is_empty()
+            && open.iter().all(|error| {
+                let is_of_connection =
+                    ["Refused", "Unreachable", "Tls", "NoEndpoints", "NoBackend"].contains(&error.reason.as_str());
+                checked.checks.iter().any(|check| is_of_connection || check.path == error.path)
+            })
+            && checked.checks.iter().all(|it| it.reason == "Response" && it.status < 500 && it.detail.is_empty());
+        if has_recovered {
+            route.last_success_ms = now_ms;
+        }
+        has_recovered
+    }
+
     fn evict(&mut self) {
         let shares = self.routes.iter().map(|(key, route)| Share {
             key,
@@ -123,7 +143,7 @@ fn compact(route: &mut RouteTraffic, now: i64) {
 
 #[cfg(test)]
 mod tests {
-    use proto::forestay::node::v1::TrafficPoint;
+    use proto::forestay::node::v1::{RequestOutcome, TrafficPoint};
 
     use super::*;
 
@@ -160,5 +180,24 @@ mod tests {
         history.record((0..2000).map(|index| report("greedy", &index.to_string())), NOW + HOUR);
         assert!(history.routes.len() < 2000);
         assert_eq!(requests(&history, NOW + HOUR), 1);
+    }
+
+    #[test]
+    fn check_counts_as_a_success_only_if_it_disproves_the_errors() {
+        let outcome = |path: &str, status| {
+            vec![RequestOutcome {
+                time_ms: NOW * 1000,
+                status,
+                reason: "Response".into(),
+                path: path.into(),
+                ..Default::default()
+            }]
+        };
+        let mut history = TrafficHistory::default();
+        history.record([RouteTraffic { errors: outcome("/a", 500), ..report("shop", "web") }], NOW);
+        for (path, status, expected) in [("/", 200, false), ("/a", 500, false), ("/a", 200, true), ("/a", 200, false)] {
+            let checked = RouteTraffic { checks: outcome(path, status), ..report("shop", "web") };
+            assert_eq!(history.confirm(&checked, NOW * 1000 + 1), expected);
+        }
     }
 }

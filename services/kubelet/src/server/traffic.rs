@@ -143,9 +143,17 @@ impl Traffic for TrafficService {
             collector.refresh().await;
             Vec::new()
         };
-        let mut found = blocking(move || collector.history.lock().list(&request, Timestamp::now().as_second())).await?;
-        // The API server merges the entries of one route.
-        found.routes.extend(replies.iter().filter_map(|reply| reports(reply).next()));
+        let found = blocking(move || {
+            let (mut history, now) = (collector.history.lock(), Timestamp::now());
+            let mut found = history.list(&request, now.as_second());
+            for checked in replies.iter().filter_map(|reply| reports(reply).next()) {
+                collector.is_unsaved.fetch_or(history.confirm(&checked, now.as_millisecond()), Relaxed);
+                // The API server merges the entries of one route.
+                found.routes.push(checked);
+            }
+            found
+        })
+        .await?;
         Ok(Response::new(found))
     }
 }

@@ -203,7 +203,7 @@ impl Session {
     /// As [`Self::client`].
     pub fn diagnosis_source(&self) -> anyhow::Result<diagnosis::Source> {
         let (client, nodes, network) = (self.client()?, self.node_client()?, self.network_client()?);
-        Ok(diagnosis::Source { client, nodes, network })
+        Ok(diagnosis::Source { client, nodes, network, checks_routes: true })
     }
 
     /// What health checks read from.

@@ -50,7 +50,8 @@ impl Requests {
         let source = self.source.clone();
         match command {
             Command::Diagnose { document, target } => self.spawn(document, |answers| async move {
-                let found = match diagnose(source, &target).await {
+                // The view repeats the diagnosis.
+                let found = match diagnose(diagnosis::Source { checks_routes: false, ..source }, &target).await {
                     Ok(diagnosis) => diagnosis.to_string(),
                     Err(error) => failure::of_server(&error, ""),
                 };

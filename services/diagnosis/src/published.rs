@@ -60,14 +60,18 @@ pub fn of_requests(
     steps: &mut Steps,
 ) -> Option<Cause> {
     let mut traffic = snapshot.traffic(object, route_fields::created(meta))?;
-    let mut checks = snapshot.route_checks(object, requests::is_suspect(&traffic, snapshot.now));
+    // Older errors may be those of pods that have been replaced.
+    let is_suspect = requests::has_recent_error(&traffic, snapshot.now) && requests::is_suspect(&traffic, snapshot.now);
+    let mut checks = snapshot.route_checks(object, is_suspect);
     checks.retain(|check| {
         focus
             .is_none_or(|it| it.host == check.host && it.path.trim_end_matches('/') == check.path.trim_end_matches('/'))
     });
     // Past failures are judged with the pods that had them, but a success counts only if it is newer.
     let last_error_ms = std::mem::take(&mut traffic.errors).first().map(|error| error.time_ms);
-    traffic.last_success_ms = traffic.last_success_ms.filter(|time| Some(*time) > last_error_ms);
+    if traffic.last_success_ms.take_if(|time| Some(*time) <= last_error_ms).is_some() {
+        traffic.points.clear();
+    }
     let found = requests::of_gateway(&traffic, &checks, snapshot.now);
     if found.verdict == Verdict::Warning && steps.request_verdict() != Verdict::Warning {
         steps.warn(&found.summary);

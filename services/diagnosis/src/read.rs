@@ -58,11 +58,13 @@ pub struct Source {
     pub nodes: NodeClient<Channel>,
     /// Tries the network from pods.
     pub network: NetworkClient<Channel>,
+    /// Whether routes get test requests even if their traffic shows no failure. Callers that poll must not set this.
+    pub checks_routes: bool,
 }
 
 impl From<&Client> for Source {
     fn from(client: &Client) -> Self {
-        Self { client: client.clone(), nodes: client.nodes(), network: client.network() }
+        Self { client: client.clone(), nodes: client.nodes(), network: client.network(), checks_routes: false }
     }
 }
 
@@ -93,14 +95,15 @@ pub async fn diagnose_from(
 /// # Errors
 /// The server does not respond.
 pub async fn diagnose_address(source: Source, namespace: &str, address: &Address) -> Result<Diagnosis, Error> {
-    let mut snapshot = Snapshot::unread(now()).trying_ports();
+    let mut snapshot = Snapshot::unread(now()).trying_ports().checking_routes(source.checks_routes);
     let resources = read(&source, &Query::Resources).await?;
     snapshot.answer(Query::Resources, Ok(resources))?;
     let found = complete(&source, &mut snapshot, |snapshot| explain_address(snapshot, namespace, address)).await?;
     Ok(found.with_unreadable(snapshot.unreadable()))
 }
 
-async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Target) -> Result<Diagnosis, Error> {
+async fn complete_diagnosis(source: Source, snapshot: Snapshot, subject: &Target) -> Result<Diagnosis, Error> {
+    let mut snapshot = snapshot.checking_routes(source.checks_routes);
     let object = match source.client.get_object(subject.clone(), View::Full).await {
         Err(error) if error.is_not_found() => {
             return complete(&source, &mut snapshot, |snapshot| explain_deleted(snapshot, subject)).await?.ok_or(error);
@@ -119,7 +122,7 @@ async fn complete_diagnosis(source: Source, mut snapshot: Snapshot, subject: &Ta
 /// The server does not answer, or the user may not read the pods.
 pub async fn diagnose_namespace(source: impl Into<Source>, namespace: &str) -> Result<Survey, Error> {
     let source = source.into();
-    let mut snapshot = Snapshot::unread(now());
+    let mut snapshot = Snapshot::unread(now()).checking_routes(source.checks_routes && !namespace.is_empty());
     pods(&source, &mut snapshot, namespace).await?;
     let found = complete(&source, &mut snapshot, |snapshot| survey(snapshot, namespace)).await?;
     Ok(Survey { unreadable: snapshot.unreadable(), ..found })
@@ -130,7 +133,7 @@ pub async fn diagnose_namespace(source: impl Into<Source>, namespace: &str) -> R
 /// # Errors
 /// As [`diagnose_namespace`].
 pub async fn diagnose_release(source: Source, namespace: &str, release: &str) -> Result<Option<Survey>, Error> {
-    let mut snapshot = Snapshot::unread(now()).trying_ports();
+    let mut snapshot = Snapshot::unread(now()).trying_ports().checking_routes(source.checks_routes);
     pods(&source, &mut snapshot, namespace).await?;
     let found = complete(&source, &mut snapshot, |snapshot| of_release(snapshot, namespace, release)).await?;
     Ok(found.map(|found| Survey { unreadable: snapshot.unreadable(), ..found }))

@@ -17,6 +17,8 @@ const RECENT_SECONDS: i64 = 300;
 const ONGOING_SECONDS: i64 = 90;
 /// This many similar responses are no accident.
 const REPEATED: usize = 3;
+/// Clients follow at least this many redirects before they give up.
+const LOOP_REDIRECTS: usize = 10;
 const PATH_CHARS_MAX: usize = 60;
 
 /// What one source knows about requests.
@@ -53,10 +55,25 @@ pub fn of_log(records: &[Record], is_probed: impl Fn(&str) -> bool) -> Assessmen
     all.truncate(JUDGED_MAX);
     let failed = Vec::from_iter(all.iter().copied().filter(|(_, request)| is_open(request)));
     let successes = Vec::from_iter(all.iter().filter(|(_, request)| request.has_succeeded()).map(|(age, _)| *age));
+    let rejected = Vec::from_iter(all.iter().copied().take_while(|(_, request)| request.is_rejected()));
+    let has_worked = |path: &str| all.iter().any(|(_, it)| it.path == path && it.has_succeeded());
+    let is_lost = rejected.iter().filter(|(_, it)| has_worked(&it.path)).count() >= REPEATED;
+    // Without a user agent, these could be the gateway's checks.
+    let lacks_start_page =
+        rejected.iter().filter(|(_, it)| it.path == "/" && it.is_probe.is_some()).count() >= REPEATED;
+    // On a working site, a stranger can provoke 400 and 403.
+    let is_missing = rejected.iter().all(|(_, it)| it.status == 404) && has_worked("/");
     let (verdict, shown) = match failed.first() {
         Some((age, _)) if *age <= RECENT_SECONDS || successes.iter().all(|success| success >= age) => {
             let is_frequent = failed.len() > 1 && failed.len() * FAILURE_RATIO >= failed.len() + successes.len();
             (if is_frequent { Verdict::Failing } else { Verdict::Warning }, &failed)
+        }
+        _ if lacks_start_page && (successes.is_empty() || is_missing) => (Verdict::Failing, &rejected),
+        _ if is_lost => (Verdict::Warning, &rejected),
+        _ if is_loop(&all) => {
+            let path = shortened(&all[0].1.path, PATH_CHARS_MAX);
+            let summary = format!("The last requests were all redirected, so {path} may be in a redirect loop.");
+            return Assessment { verdict: Verdict::Warning, summary, ..Assessment::default() };
         }
         _ if successes.is_empty() && all.len() >= REPEATED => (Verdict::Warning, &all),
         _ => return Assessment::of_success(successes.first().copied()),
@@ -64,6 +81,13 @@ pub fn of_log(records: &[Record], is_probed: impl Fn(&str) -> bool) -> Assessmen
     let (path, status) = (shortened(&shown[0].1.path, PATH_CHARS_MAX), shown[0].1.status);
     let summary = format!("Requests failed ({} of the last {}): {path} returned {status}.", shown.len(), all.len());
     Assessment { verdict, ages: shown.iter().map(|(age, _)| *age).collect(), summary, failure: None }
+}
+
+/// Whether the newest requests are a burst of redirects that returns to the same path.
+fn is_loop(requests: &[(i64, &LoggedRequest)]) -> bool {
+    let Some(burst) = requests.get(..LOOP_REDIRECTS) else { return false };
+    burst.iter().all(|(age, request)| request.is_redirect() && age - burst[0].0 <= 2)
+        && burst.iter().filter(|(_, request)| request.path == burst[0].1.path).count() >= REPEATED
 }
 
 /// A path has recovered once it succeeds for much longer than it did between its failures.
@@ -80,10 +104,13 @@ fn failing_paths<'a>(requests: &[(i64, &'a LoggedRequest)]) -> Vec<&'a str> {
     streaks.into_iter().filter(|(_, (current, longest))| *current <= 2 * longest).map(|(path, _)| path).collect()
 }
 
-/// Whether a survey should check the route actively.
+/// Whether a survey should check the route actively. Surveys repeat, so a stray error is not enough.
 pub fn is_suspect(traffic: &Traffic, now: i64) -> bool {
-    let last = traffic.errors.first();
-    last.is_some_and(|it| Some(it.time_ms) > traffic.last_success_ms || now - it.time_ms / 1000 <= RECENT_SECONDS)
+    of_gateway(traffic, &[], now).verdict == Verdict::Failing
+}
+
+pub fn has_recent_error(traffic: &Traffic, now: i64) -> bool {
+    traffic.errors.first().is_some_and(|error| now - error.time_ms / 1000 <= RECENT_SECONDS)
 }
 
 pub fn of_gateway(traffic: &Traffic, checks: &[Request], now: i64) -> Assessment {
@@ -102,7 +129,8 @@ pub fn of_gateway(traffic: &Traffic, checks: &[Request], now: i64) -> Assessment
     let since_success = open.iter().filter(|error| Some(error.time_ms) > traffic.last_success_ms).count();
     let check = checks.iter().filter(is_bad).max_by_key(|check| check.is_failure());
     // Visitors may not use the path that is checked.
-    let fails_check = check.is_some_and(|it| it.is_failure() && (it.reason != Reason::Response || is_frequent));
+    let fails_check =
+        check.is_some_and(|it| it.is_failure() && (it.reason != Reason::Response || it.is_loop() || is_frequent));
     let is_failing = fails_check || (is_frequent && (since_success > 1 || is_ongoing(&open)));
     let latest = open.first().filter(|error| is_failing || age(error.time_ms) <= RECENT_SECONDS);
     if let Some(failure) = check.or(latest.or(errors.first().filter(|_| is_ongoing(&errors))).copied()) {
@@ -113,20 +141,53 @@ pub fn of_gateway(traffic: &Traffic, checks: &[Request], now: i64) -> Assessment
             failure: Some(failure.clone()),
         };
     }
-    let rejects_all = recent.requests >= REPEATED as u64 && recent.client_errors == recent.requests;
-    match checks.iter().filter(|check| check.is_success()).min_by_key(|check| check.status) {
-        Some(check) if check.status < 400 => Assessment::of_success(Some(0)),
-        Some(check) if rejects_all => {
-            Assessment { verdict: Verdict::Warning, ages: vec![0], summary: summary(check), failure: None }
-        }
-        _ => Assessment::of_success(success),
+    if checks.iter().any(|check| check.is_success() && check.status < 400) {
+        return Assessment::of_success(Some(0));
     }
+    without_server_errors(traffic, checks, success, now)
+}
+
+/// Many APIs reject the checked path, and any stranger can cause a 404. Only both, without any success, are an error.
+fn without_server_errors(traffic: &Traffic, checks: &[Request], success: Option<i64>, now: i64) -> Assessment {
+    let rejections = traffic.since(success.map_or(0, |age| now - age + 60)).client_errors;
+    let rejects_all = rejections >= REPEATED as u64 && success.is_none_or(|age| age > RECENT_SECONDS);
+    let count = |class: usize| {
+        traffic.points.iter().filter_map(|it| it.requests.get(class)).fold(0_u64, |sum, it| sum.saturating_add(*it))
+    };
+    let (verdict, summary) = match checks.iter().find(|check| check.is_rejected()) {
+        Some(check) if rejects_all && success.is_none() => (Verdict::Failing, summary(check)),
+        Some(check) if rejects_all || success.is_none() => (Verdict::Warning, summary(check)),
+        None if rejects_all => (Verdict::Warning, format!("The last {rejections} requests got a 4xx status.")),
+        // Only a check can tell redirects from a loop.
+        _ if count(2) == 0 && count(3) >= LOOP_REDIRECTS as u64 && traffic.errors.is_empty() => {
+            return Assessment::default();
+        }
+        _ => return Assessment::of_success(success),
+    };
+    Assessment { verdict, ages: vec![0], summary, failure: None }
 }
 
 fn summary(request: &Request) -> String {
     let (url, status) = (format!("{}{}", request.host, shortened(&request.path, PATH_CHARS_MAX)), request.status);
     let why = match request.reason {
-        Reason::Response => return format!("The application responded to {url} with status {status}."),
+        Reason::Response if request.is_loop() => {
+            let is_secure = request.detail.starts_with("https:");
+            let hint = if is_secure { " It may not trust the X-Forwarded-Proto header." } else { "" };
+            return format!(
+                "The application sends {url} into a redirect loop (status {status} to {}).{hint}",
+                request.detail
+            );
+        }
+        Reason::Response => {
+            let target = if request.detail.is_empty() { "" } else { " after a redirect to " };
+            let hint = match status {
+                400 | 421 => " It may not accept this host name, or may expect HTTPS.",
+                403 => " It denies access to this path or host name.",
+                404 => " It has no page at the path that the route forwards.",
+                _ => "",
+            };
+            return format!("The application responded to {url} with status {status}{target}{}.{hint}", request.detail);
+        }
         Reason::Unanswered => return format!("A request for {url} timed out waiting for the application."),
         Reason::Refused => "the backend refused the connection",
         Reason::Unreachable => "a NetworkPolicy or the network blocks connections to the backend",
@@ -144,6 +205,8 @@ fn summary(request: &Request) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proto::forestay::node::v1::TrafficPoint;
+
     use super::*;
 
     #[test]
@@ -158,6 +221,32 @@ mod tests {
         assert_eq!(verdict(2, None, &[request("/a", 200)]), Verdict::Working);
         assert_eq!(verdict(2, Some(2000), &[]), Verdict::Working);
         assert_eq!(verdict(0, None, &[request("/", 500)]), Verdict::Failing);
-        assert_eq!(verdict(0, None, &[request("/", 404)]), Verdict::Unknown);
+        assert_eq!(verdict(0, None, &[request("/", 404)]), Verdict::Warning);
+    }
+
+    #[test]
+    fn rejections_and_redirect_loops_are_no_success() {
+        let verdict = |requests: &[u64], last_success_ms, status, detail: &str| {
+            let points = vec![TrafficPoint { time_seconds: 600, requests: requests.to_vec(), durations: Vec::new() }];
+            let traffic = Traffic { points, last_success_ms, errors: Vec::new() };
+            assert!(!is_suspect(&traffic, 630));
+            of_gateway(&traffic, &[Request { status, detail: detail.into(), ..Request::default() }], 630).verdict
+        };
+        for status in [400, 403, 404] {
+            assert_eq!(verdict(&[0, 0, 0, 1, 3], None, status, ""), Verdict::Failing);
+            assert_eq!(verdict(&[0, 0, 1, 0, 9], Some(610_000), status, ""), Verdict::Working);
+        }
+        assert_eq!(verdict(&[0, 0, 0, 0, 3], None, 401, ""), Verdict::Warning);
+        assert_eq!(verdict(&[0, 0, 0, 20], Some(610_000), 301, "/"), Verdict::Failing);
+        assert_eq!(verdict(&[0, 0, 0, 20], Some(610_000), 301, ""), Verdict::Working);
+    }
+
+    #[test]
+    fn stray_error_causes_no_periodic_checks() {
+        let traffic = |count| Traffic {
+            errors: vec![Request { status: 500, ..Request::default() }; count],
+            ..Traffic::default()
+        };
+        assert!(!is_suspect(&traffic(1), 10) && is_suspect(&traffic(2), 10));
     }
 }

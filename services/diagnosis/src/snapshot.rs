@@ -192,6 +192,7 @@ pub struct Snapshot {
     /// Namespaced resources are not listed across all namespaces.
     is_confined: bool,
     is_for_release: bool,
+    checks_routes: bool,
     /// Whether ports of pods are tried, and the network from them.
     tries_ports: bool,
     /// Namespace and name of the pod from which Services are tried; without one, any that may.
@@ -324,6 +325,7 @@ impl Snapshot {
             is_redacted: self.is_redacted,
             is_confined: self.is_confined,
             is_for_release: self.is_for_release,
+            checks_routes: self.checks_routes,
             tries_ports: self.tries_ports,
             client: self.client.clone(),
             missing: self.missing.clone(),

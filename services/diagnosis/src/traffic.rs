@@ -43,7 +43,7 @@ pub struct Request {
     pub method: String,
     pub host: String,
     pub path: String,
-    /// The error of the connection to the backend.
+    /// The error of the connection to the backend, or the redirect target at which a check failed.
     pub detail: String,
 }
 
@@ -115,13 +115,23 @@ impl Totals {
 impl Request {
     /// Whether the backend responded without a server error.
     pub fn is_success(&self) -> bool {
-        self.reason == Reason::Response && self.status < 500
+        self.reason == Reason::Response && self.status < 500 && !self.is_loop()
+    }
+
+    /// Whether the backend rejected the request, without asking for a login or another method.
+    pub fn is_rejected(&self) -> bool {
+        self.reason == Reason::Response && matches!(self.status, 400 | 403 | 404 | 421)
+    }
+
+    /// Whether a check found a redirect loop.
+    pub fn is_loop(&self) -> bool {
+        self.reason == Reason::Response && self.status / 100 == 3 && !self.detail.is_empty()
     }
 
     /// Whether the route or its backend failed. A request may be neither a success nor a failure.
     pub fn is_failure(&self) -> bool {
         // 501 only says that the application does not support the method.
-        self.status >= 500 && self.status != 501 && self.reason != Reason::Overloaded
+        self.is_loop() || (self.status >= 500 && self.status != 501 && self.reason != Reason::Overloaded)
     }
 }
 
@@ -130,6 +140,7 @@ impl fmt::Display for Request {
         let Self { status, reason, endpoint, method, host, path, detail, .. } = self;
         write!(out, "{} {host}{path} ", if method.is_empty() { "A connection to" } else { method })?;
         match reason {
+            _ if self.is_loop() => write!(out, "ended in a redirect loop at {detail}"),
             Reason::Response => write!(out, "got status {status} from the application at {endpoint}"),
             Reason::Unanswered => out.write_str("got no response in time"),
             _ if detail.is_empty() => write!(out, "got status {status} from the gateway ({reason:?})"),

@@ -60,6 +60,21 @@ pub fn of_pods(snapshot: &Snapshot, pods: &[&Arc<Pod>], steps: &mut Steps) -> Op
     ready.into_iter().take(EXAMINED_MAX - 1).chain(newest).find_map(|pod| explain(snapshot, pod, steps))
 }
 
+/// Explains a deleted Service that a pod of its namespace is still configured to use.
+pub fn of_clients(snapshot: &Snapshot, service: &ObjectRef) -> Option<Cause> {
+    let mut pods = snapshot.list::<Pod>(&service.namespace)?;
+    pods.retain(|pod| is_live(pod) && is_ready(pod));
+    pods.dedup_by_key(|pod| remedies::template_owner(pod));
+    pods.into_iter().find_map(|pod| {
+        containers(pod).find_map(|container| {
+            let mut steps = Steps::default();
+            let (address, cause) = dependency::unavailable(Subject { snapshot, pod, container }, &mut steps)?;
+            let sentence = format!("{} is configured to use {address}.", ObjectRef::of(&**pod));
+            steps.has(service).then(|| cause.followed_by(sentence))
+        })
+    })
+}
+
 pub(super) fn logs<'a>(snapshot: &'a Snapshot, pod: &'a Pod) -> Vec<ContainerLog<'a>> {
     let all = containers(pod).map(|container| Subject { snapshot, pod, container });
     let running = all.filter(|subject| subject.running_seconds().is_some());

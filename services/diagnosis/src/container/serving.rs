@@ -62,10 +62,11 @@ fn of_routes(subject: Subject<'_>) -> Vec<Assessment> {
     Vec::from_iter(routes.map(|route| {
         let is_only_backend = route.services.iter().all(|name| names.contains(name));
         let mut traffic = snapshot.traffic(&route.object, route.created).unwrap_or_default();
-        let mut checks = snapshot.route_checks(&route.object, requests::is_suspect(&traffic, snapshot.now));
-        checks.retain(|check| is_own(check) || (is_only_backend && check.is_success()));
         traffic.errors.retain(|error| is_own(error) && error.time_ms / 1000 >= started);
         traffic.last_success_ms = traffic.last_success_ms.filter(|time| time / 1000 >= started);
+        traffic.points.retain(|point| point.time_seconds > started - 60);
+        let mut checks = snapshot.route_checks(&route.object, requests::is_suspect(&traffic, snapshot.now));
+        checks.retain(|check| is_own(check) || (is_only_backend && check.is_success()));
         requests::of_gateway(&traffic, &checks, snapshot.now)
     }))
 }

@@ -20,7 +20,8 @@ pub struct Request {
 impl Request {
     pub fn parse(line: &str) -> Option<Self> {
         let new = |target: &str, status: &str, has_agent: bool| {
-            let is_probe = line.contains("kube-probe/");
+            // Many working APIs have no page at the path that the gateway checks.
+            let is_probe = line.contains("kube-probe/") || (line.contains("forestay-check") && status.starts_with('4'));
             Some(Self {
                 path: target.split('?').next().filter(|path| path.starts_with('/'))?.to_owned(),
                 status: status.trim_matches(['"', ':']).parse::<u16>().ok().filter(|it| (100..600).contains(it))?,
@@ -45,6 +46,14 @@ impl Request {
     /// Any client can provoke 501 and 505.
     pub fn has_failed(&self) -> bool {
         self.status >= 500 && ![501, 505].contains(&self.status)
+    }
+
+    pub fn is_rejected(&self) -> bool {
+        matches!(self.status, 400 | 403 | 404 | 421)
+    }
+
+    pub fn is_redirect(&self) -> bool {
+        self.status / 100 == 3 && self.status != 304
     }
 
     pub fn has_succeeded(&self) -> bool {

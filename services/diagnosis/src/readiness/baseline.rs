@@ -44,7 +44,7 @@ impl Baseline {
     ) -> Outcome {
         let Some(first) = self.0.keys().next().filter(|_| outcome.verdict != Verdict::NotReady) else { return outcome };
         let (mut comparison, began) = (Comparison::new(&self.0, options.timeout), Instant::now());
-        let decide = |snapshot: &Snapshot| serving::examine(snapshot, self.0.keys());
+        let decide = |snapshot: &Snapshot| serving::reexamine(snapshot, &self.0);
         let (now, problems) = loop {
             let elapsed = began.elapsed();
             let now = match retried(|| examine(source, decide)).await {
@@ -69,7 +69,11 @@ impl Baseline {
                     progress(&format!("Warning: {object} was not checked because the gateway is not serving it yet."))
                 }
                 Some((_, Some(error))) => progress(&format!("Warning: {object} does not work yet. {error}")),
-                Some((_, None)) => {}
+                Some((_, None)) => {
+                    if let Some(check) = now[object].rejection().filter(|_| self.0[object].rejection().is_none()) {
+                        progress(&format!("Warning: {object} may not work: {check}."));
+                    }
+                }
             }
         }
         outcome

@@ -19,6 +19,7 @@ use proto::{
 use super::{affected, outcome::Problem, rollout::is};
 use crate::{
     backends,
+    container::running,
     explain::explain,
     remedies::template_owner,
     report::ObjectRef,
@@ -48,6 +49,13 @@ pub struct Finding {
     checks: Vec<Request>,
     /// The uids of its pods that count as ready before they listen.
     unprobed: BTreeSet<String>,
+}
+
+impl Finding {
+    /// One of the checks, if the application rejected all of them.
+    pub fn rejection(&self) -> Option<&Request> {
+        self.checks.first().filter(|_| self.checks.iter().all(Request::is_rejected))
+    }
 }
 
 /// The Services and routes among `objects`, the Services of the affected pods, and the routes to all these Services.
@@ -105,6 +113,17 @@ pub fn examine<'a>(snapshot: &Snapshot, subjects: impl IntoIterator<Item = &'a O
     subjects.into_iter().filter_map(|object| Some((object.clone(), finding(snapshot, object)?))).collect()
 }
 
+/// Examines the subjects of `before` again. A deleted Service is an error while it has clients.
+pub fn reexamine(snapshot: &Snapshot, before: &Findings) -> Findings {
+    let mut now = examine(snapshot, before.keys());
+    for (object, after) in &mut now {
+        if is::<Service>(object) && !after.exists && before[object].exists {
+            after.error = running::of_clients(snapshot, object).map(|cause| cause.text);
+        }
+    }
+    now
+}
+
 fn finding(snapshot: &Snapshot, object: &ObjectRef) -> Option<Finding> {
     let subject = target(object)?;
     let Some((_, meta)) = snapshot.metadata(&subject).pop().filter(|(_, meta)| meta.deletion_timestamp.is_none())
@@ -154,9 +173,10 @@ fn regression(before: &Finding, after: &Finding) -> Option<String> {
     let error = after.error.clone().filter(|_| was_sound && (before.exists || !after.may_await_controller));
     let has_worked = |check: &&Request| {
         let mut same = before.checks.iter().filter(|old| old.host == check.host && old.path == check.path).peekable();
-        same.peek().is_some() && same.all(Request::is_success)
+        same.peek().is_some() && same.all(|old| old.is_success() && (is_bad(check) || old.status < 400))
     };
-    error.or_else(|| after.checks.iter().filter(|check| is_bad(check)).find(has_worked).map(Request::to_string))
+    let mut failed = after.checks.iter().filter(|check| is_bad(check) || check.is_rejected());
+    error.or_else(|| failed.find(has_worked).map(Request::to_string))
 }
 
 /// Decides from successive findings. Times are since the workloads were ready.
@@ -240,5 +260,12 @@ mod tests {
     fn new_pods_without_a_readiness_probe_get_the_whole_timeout() {
         let starting = Finding { unprobed: ["new".to_owned()].into(), ..route(Some("502"), &[502]) };
         assert_eq!(decide(route(None, &[200]), &[starting]), (90, true));
+    }
+
+    #[test]
+    fn lost_page_fails_a_release_but_a_new_login_does_not() {
+        for (before, after, fails) in [(200, 404, true), (302, 400, true), (200, 401, false), (404, 404, false)] {
+            assert_eq!(decide(route(None, &[before]), &[route(None, &[after])]).1, fails, "{before} to {after}");
+        }
     }
 }

@@ -14,7 +14,11 @@ impl Snapshot {
     /// (DNS records, certificates, external addresses).
     #[must_use]
     pub fn for_release(self) -> Self {
-        Self { is_for_release: true, ..self }
+        Self { is_for_release: true, checks_routes: true, ..self }
+    }
+
+    pub(crate) fn checking_routes(self, checks_routes: bool) -> Self {
+        Self { checks_routes, ..self }
     }
 
     pub fn is_for_release(&self) -> bool {
@@ -49,9 +53,9 @@ impl Snapshot {
         Some(traffic)
     }
 
-    /// The results of requesting the route's own paths now. Surveys send these requests only if the route `is_suspect`.
+    /// The results of requesting the route's own paths now. Callers that poll send them only if the route `is_suspect`.
     pub fn route_checks(&self, route: &ObjectRef, is_suspect: bool) -> Vec<Request> {
-        match self.result(Query::RouteCheck(route.clone()), self.tries_ports || is_suspect) {
+        match self.result(Query::RouteCheck(route.clone()), self.checks_routes || is_suspect) {
             Some(QueryResult::Traffic(found)) => {
                 found.routes.iter().flat_map(|route| &route.checks).map(Request::from).collect()
             }

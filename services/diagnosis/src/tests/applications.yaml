@@ -197,3 +197,24 @@
   history: [{revision: 5, of: ConfigMap/app, before: {data: {app.conf: a}}, after: {data: {app.conf: b}}}]
   verdict: failing
   says: marked for deletion
+
+- case: every visit is rejected
+  with: [app]
+  log: |
+    Invalid HTTP_HOST header: 'shop.test'. You may need to add 'shop.test' to ALLOWED_HOSTS.
+    client - - "GET / HTTP/1.1" 400 0 "-" "curl/8"
+  verdict: failing
+  says: ALLOWED_HOSTS
+
+- case: an API has no page at the checked path
+  with: [app]
+  log: 'client - - "GET /orders HTTP/1.1" 200 0 "-" "curl/8"'
+  then: 'client - - "GET / HTTP/1.1" 404 0 "-" "forestay-check"'
+  verdict: working
+  says: Nothing is wrong
+
+- case: a client follows a redirect loop
+  with: [app]
+  then: 'client - - "GET / HTTP/1.1" 301 0 "-" "curl/8"'
+  verdict: warning
+  says: redirect loop

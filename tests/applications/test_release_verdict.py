@@ -60,7 +60,7 @@ def test_wrong_target_port_is_predicted_and_rolled_back(ns: Namespace) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mistake", [{"app": "wbe"}, {"backend": "wbe"}, {"status": 500}, {"deny": True}], ids=str)
+@pytest.mark.parametrize("mistake", [{"app": "wbe"}, {"backend": "wbe"}, {"status": 500}, {"status": 404}, {"deny": True}], ids=str)
 def test_release_that_breaks_the_url_is_rolled_back(ns: Namespace, mistake: dict[str, Any]) -> None:
     deploy(ns)
     assert "stopped working" in release(ns, 1, **mistake).err
@@ -75,3 +75,27 @@ def test_errors_of_visitors_and_earlier_errors_do_not_fail_a_release(ns: Namespa
     ns.stay("apply", "-f", "-", stdin=manifest(ns, backend="wbe"))
     eventually(lambda: visit(ns) == "500")
     assert "ingress/web does not work yet" in release(ns, 0, backend="wbe", status=201).err
+
+
+@pytest.mark.long
+def test_plain_apply_and_undo_have_the_same_verdict(ns: Namespace) -> None:
+    deploy(ns)
+    flags = ("--wait", "--stable-for=0s", "--timeout=10s")
+    broken = ns.stay("apply", *flags, "-f", "-", stdin=manifest(ns, port=8081), check=False)
+    assert broken.code == 1 and "stopped working" in broken.err, broken.text
+    deploy(ns)
+    undone = ns.stay("undo", "service/web", "--yes", *flags, check=False)
+    assert undone.code == 1 and "stopped working" in undone.err, undone.text
+
+
+@pytest.mark.long
+def test_pruning_a_service_that_is_in_use_is_rolled_back(ns: Namespace) -> None:
+    deploy(ns)
+    ns.stay("run", "client", "--image=busybox:1", "--env=API_URL=http://web:80", "--command", "--", "sleep", "1d")
+    ns.wait_ready("pod/client")
+    objects = json.loads(manifest(ns))
+    objects["items"] = [item for item in objects["items"] if item["kind"] != "Service"]
+    flags = ("--atomic", "--wait", "--stable-for=0s", "--timeout=10s", "--prune", "--all", "--prune-allowlist=core/v1/Service")
+    failed = ns.stay("apply", *flags, "-f", "-", stdin=json.dumps(objects), check=False).err
+    assert "ingress/web stopped working" in failed and "pod/client is configured to use" in failed, failed
+    eventually(lambda: visit(ns) == "200")

@@ -69,10 +69,15 @@ impl Undo {
         if !self.confirm(&plan, streams)? {
             return Ok(());
         }
+        let mut baseline = readiness::Baseline::default();
+        if self.wait {
+            let (source, objects) = (session.diagnosis_source()?, plan.objects());
+            baseline = Box::pin(readiness::Baseline::read(&source, &objects)).await.context("nothing was undone")?;
+        }
         let revisions = undo::carry_out(&client, &request, &plan, PROGRAM).await?;
         let changes = Vec::from_iter(revisions.iter().map(u64::to_string)).join(", ");
         let stored = if revisions.is_empty() { String::new() } else { format!(", as change {changes}") };
-        let outcome = Box::pin(self.follow_workloads(session, &plan, streams)).await?;
+        let outcome = Box::pin(self.follow_workloads(session, &plan, &baseline, streams)).await?;
         let has_failed = !plan.omissions.is_empty() || outcome.as_ref().is_some_and(|outcome| !outcome.is_ready());
         if has_failed && matches!(request.changes, Some(Changes::HelmRelease(_))) {
             session.warn("running this command again may undo the previous operation on the release".to_owned());
@@ -95,6 +100,7 @@ impl Undo {
         &self,
         session: &Session,
         plan: &ShownPlan,
+        baseline: &readiness::Baseline,
         streams: &mut Streams<'_>,
     ) -> anyhow::Result<Option<readiness::Outcome>> {
         let (source, objects) = (session.diagnosis_source()?, plan.objects());
@@ -114,8 +120,9 @@ impl Undo {
         options.stable_for = self.stable_for.unwrap_or(options.stable_for);
         writeln!(streams.out, "Waiting for the affected workloads to become ready.")?;
         streams.out.flush()?;
-        let progress = |line: &str| drop(writeln!(streams.out, "{line}").and_then(|()| streams.out.flush()));
-        Ok(Some(readiness::wait(source, &objects, &options, progress).await))
+        let mut progress = |line: &str| drop(writeln!(streams.out, "{line}").and_then(|()| streams.out.flush()));
+        let outcome = readiness::wait(source.clone(), &objects, &options, &mut progress).await;
+        Ok(Some(baseline.verify(&source, outcome, &options, progress).await))
     }
 
     /// Shows the plan and asks. Returns false for a dry run or an empty plan.

@@ -51,7 +51,7 @@ impl Requests {
         match command {
             Command::Diagnose { document, target } => self.spawn(document, |answers| async move {
                 // The view repeats the diagnosis.
-                let found = match diagnose(diagnosis::Source { checks_routes: false, ..source }, &target).await {
+                let found = match diagnose(Source { checks_routes: false, ..source }, &target).await {
                     Ok(diagnosis) => diagnosis.to_string(),
                     Err(error) => failure::of_server(&error, ""),
                 };

@@ -78,6 +78,6 @@ pub use query::{Destination, Query, QueryResult};
 pub use read::{Source, diagnose, diagnose_address, diagnose_from, diagnose_namespace, diagnose_release};
 pub use report::{Diagnosis, FailedPod, ObjectRef, Remedy, Step};
 pub use snapshot::{Snapshot, last_seen};
-pub use survey::{Survey, survey};
+pub use survey::{ObjectVerdict, Survey, survey};
 pub use suspects::add_changes;
 pub use verdict::Verdict;

@@ -44,6 +44,18 @@ pub struct Survey {
     pub unverified: Vec<ObjectRef>,
     /// What the user may not read.
     pub unreadable: Vec<String>,
+    /// Every examined object, including those whose cause is listed under another object.
+    #[serde(skip)]
+    pub verdicts: Vec<ObjectVerdict>,
+}
+
+/// A [`Diagnosis`] without its explanation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ObjectVerdict {
+    pub object: ObjectRef,
+    pub verdict: Verdict,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests: Option<Verdict>,
 }
 
 /// Explains everything in a namespace that does not work; in the whole cluster, for the namespace "". Pure.
@@ -161,6 +173,11 @@ impl Survey {
     }
 
     fn record(&mut self, found: Diagnosis, may_wait: bool) {
+        self.verdicts.push(ObjectVerdict {
+            object: found.object.clone(),
+            verdict: found.verdict,
+            requests: found.requests,
+        });
         let Self { problems, waiting, warnings, unverified, .. } = self;
         if found.requests == Some(Verdict::Unknown) && !found.is_problem() {
             unverified.push(found.object.clone());

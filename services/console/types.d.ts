@@ -104,10 +104,19 @@ declare namespace K8s {
     protocol?: string;
   }
 
+  interface VariableSource {
+    configMapKeyRef?: { name: string; key: string };
+    secretKeyRef?: { name: string; key: string };
+    fieldRef?: { fieldPath: string };
+    resourceFieldRef?: { resource: string };
+  }
+
   interface Container {
     name: string;
     image?: string;
     command?: string[];
+    env?: { name: string; value?: string; valueFrom?: VariableSource }[];
+    envFrom?: { prefix?: string; configMapRef?: { name: string }; secretRef?: { name: string } }[];
     ports?: ContainerPort[];
     restartPolicy?: string;
     resources?: { requests?: Quantities; limits?: Quantities };
@@ -352,9 +361,15 @@ declare namespace Why {
     name: string;
   }
 
-  interface Diagnosis {
+  type Verdict = "working" | "unknown" | "warning" | "failing";
+
+  interface ObjectVerdict {
     object: ObjectRef;
-    verdict: "working" | "unknown" | "warning" | "failing";
+    verdict: Verdict;
+    requests?: Verdict;
+  }
+
+  interface Diagnosis extends ObjectVerdict {
     steps: { object: ObjectRef; finding: string; isProblem: boolean; evidence?: string[] }[];
     cause: string;
     remedies: { text: string; command?: string }[];
@@ -372,6 +387,9 @@ declare namespace Why {
 
   interface Survey {
     problems: Diagnosis[];
+    warnings?: Diagnosis[];
+    unverified?: ObjectRef[];
+    verdicts?: ObjectVerdict[];
     unreadable: string[];
   }
 }
@@ -438,7 +456,7 @@ declare namespace Past {
   }
 }
 
-/** The responses of `/ui/api/deleted-pods` and `/ui/api/usage`. */
+/** The responses of `/ui/api/deleted-pods`, `/ui/api/traffic` and `/ui/api/usage`. */
 declare namespace NodeHistory {
   type Selector = Partial<Record<"namespace" | "name" | "uid" | "labels" | "owner" | "node", string>>;
   type Field = "cpu" | "memory" | "volume" | "restarts" | "ready";
@@ -465,6 +483,17 @@ declare namespace NodeHistory {
   interface Series {
     volumeCapacity: number;
     points: Record<Field | "time", number>[];
+  }
+
+  type Totals = Record<"requests" | "clientErrors" | "serverErrors", number> & Record<"p50Ms" | "p99Ms", number | null>;
+
+  interface Traffic {
+    stepSeconds: number;
+    totals: Totals;
+    points: { time: number; totals: Totals }[];
+    lastSuccess: number | null;
+    errors: { time: number; text: string }[];
+    skippedNodes: SkippedNode[];
   }
 
   interface Usage {

@@ -181,6 +181,10 @@ def console(caller: Caller) -> Iterator[tuple[str, Load]]:
     yield "unfinished plans", Load(API, 10, caller.write(35, "POST", "/ui/api/plan", "json", b" " * 2 * MIB, is_complete=False))
     history = f"/ui/api/history?{namespace}&resource={caller.tenant.large_objects}&name=large-0"
     yield "unread history", Load(API, 2, caller.read(100, history))
+    yield "release checks", Load(API, 2, caller.read(10, f"/ui/api/why?{namespace}&release=shop"))
+    yield "recoverable files", Load(API, 2, caller.read(100, f"/ui/api/recoverable?{namespace}"))
+    traffic = f"/ui/api/traffic?{namespace}&name=site&sinceSeconds=604800"
+    yield f"traffic of {caller.tenant.site}", Load(API, 4, caller.read(100, traffic))
     yield "unread files", Load(API, 20, caller.read(1000, "/ui/"))
 
 

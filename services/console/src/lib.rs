@@ -11,6 +11,7 @@ mod isolation;
 mod node_history;
 mod plan;
 mod schedule;
+mod traffic;
 mod why;
 
 use std::sync::Arc;
@@ -59,12 +60,14 @@ pub fn router(callers: Callers) -> Router {
         .route("/ui/api/deleted-pods", get(delegate))
         .route("/ui/api/history", get(delegate))
         .route("/ui/api/plan", post(delegate))
+        .route("/ui/api/recoverable", get(delegate))
         .route("/ui/api/undo", get(delegate).post(delegate))
         .route("/ui/api/undo/wait", post(delegate))
         .route("/ui/api/weak-points", get(delegate))
         .route("/ui/api/why", get(delegate))
         .with_state(children)
         .merge(node_history::router(clients.clone()))
+        .route("/ui/api/traffic", get(traffic::serve).with_state(clients.clone()))
         .route("/ui/api/schedule", get(schedule::serve).with_state(clients))
         .route("/ui", get(|| async { (StatusCode::PERMANENT_REDIRECT, [(header::LOCATION, "ui/")]) }))
         .route("/ui/", get(|headers: HeaderMap| async move { serve("index.html", &headers) }))
@@ -78,6 +81,7 @@ fn child_router(client: Client) -> Router {
         .route("/ui/api/deleted-pods", get(node_history::deleted_pods))
         .route("/ui/api/history", get(history::entries))
         .route("/ui/api/plan", post(plan::serve))
+        .route("/ui/api/recoverable", get(why::recoverable))
         .route("/ui/api/undo", get(history::plan).post(history::undo))
         .route("/ui/api/undo/wait", post(history::wait))
         .route("/ui/api/weak-points", get(why::weak_points))
@@ -212,6 +216,9 @@ mod tests {
         assert!(code == 200 && found["problems"].is_array(), "{found}");
         assert_eq!(ask("resource=pods&namespace=default&name=none").await.0, 404);
         assert_eq!(ask("name=web").await.0, 400);
+        assert_eq!(found["verdicts"][0]["object"]["name"], "web");
+        assert_eq!(ask("release=shop").await.0, 400);
+        assert_eq!(get("/ui/api/traffic", &[]).await.status(), 401);
         assert_eq!(get("/ui/api/why", &[]).await.status(), 401);
     }
 

@@ -185,6 +185,6 @@ fn to_value(name: &str, message: Option<&impl Message>, type_meta: Option<(&str,
     proto_to_value(schema().message(name)?, &message?.encode_to_vec(), type_meta).ok()
 }
 
-fn skipped(nodes: &[SkippedNode]) -> Value {
+pub fn skipped(nodes: &[SkippedNode]) -> Value {
     nodes.iter().map(|node| json!({"name": node.name, "reason": node.reason})).collect()
 }

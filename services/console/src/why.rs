@@ -8,7 +8,10 @@ use axum::{
     extract::{Query, State},
     response::Response,
 };
-use diagnosis::impact::{self, Voters};
+use diagnosis::{
+    ObjectVerdict, Source, Survey,
+    impact::{self, Voters},
+};
 use http::{Extensions, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -16,7 +19,7 @@ use serde_json::json;
 /// Makes a client with the rights of a request's user. Fails for users who have not logged in.
 pub type Clients = Arc<dyn Fn(&Extensions) -> Result<Client, Error> + Send + Sync>;
 
-/// Names an object; without a name it is a namespace, or the cluster.
+/// Names an object; without a name it is a Helm release, a namespace, or the cluster.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Subject {
@@ -25,15 +28,31 @@ pub struct Subject {
     resource: String,
     namespace: String,
     name: String,
+    release: String,
+}
+
+#[derive(Serialize)]
+struct SurveyResponse {
+    verdicts: Vec<ObjectVerdict>,
+    #[serde(flatten)]
+    survey: Survey,
 }
 
 pub async fn serve(State(client): State<Client>, Query(subject): Query<Subject>) -> Response {
-    let Subject { group, version, resource, namespace, name } = subject;
+    let Subject { group, version, resource, namespace, name, release } = subject;
+    if !release.is_empty() && (namespace.is_empty() || !name.is_empty()) {
+        let message = "the parameter \"release\" requires a namespace, and cannot be combined with a name";
+        return refusal(&Error::from_status(failure(400, "BadRequest", message)));
+    }
     if name.is_empty() {
         let survey = async {
-            let mut survey = diagnosis::diagnose_namespace(&client, &namespace).await?;
+            let mut survey = if release.is_empty() {
+                diagnosis::diagnose_namespace(&client, &namespace).await?
+            } else {
+                diagnosis::diagnose_release(Source::from(&client), &namespace, &release).await?.unwrap_or_default()
+            };
             survey.add_changes(&client).await;
-            Ok(survey)
+            Ok(SurveyResponse { verdicts: std::mem::take(&mut survey.verdicts), survey })
         };
         return answer(survey.await);
     }
@@ -50,9 +69,14 @@ pub async fn serve(State(client): State<Client>, Query(subject): Query<Subject>)
     answer(found.await)
 }
 
+/// `/ui/api/recoverable`: the files that nodes still keep for replaced claims.
+pub async fn recoverable(State(client): State<Client>, Query(subject): Query<Subject>) -> Response {
+    answer(Ok(Box::pin(diagnosis::recoverable::in_namespace(&client, &subject.namespace)).await))
+}
+
 /// `/ui/api/weak-points`: the single points of failure.
 pub async fn weak_points(State(client): State<Client>) -> Response {
-    let found = impact::weak_points(diagnosis::Source::from(&client), Voters::new()).await;
+    let found = impact::weak_points(Source::from(&client), Voters::new()).await;
     answer(Ok(found))
 }
 

@@ -2,6 +2,9 @@
 
 import { chromium } from "playwright-core";
 
+import { faults } from "./readable.js";
+
+const SIZES = { phone: { width: 360, height: 740 }, desktop: { width: 1280, height: 900 } };
 const FLAGS = [
   "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
   "--disable-component-update", "--disable-sync",
@@ -22,6 +25,16 @@ export async function openPage(browser, timeout, options = {}) {
     if (hostname !== "127.0.0.1") complaints.push(`a request to ${hostname}`);
   });
   return opened;
+}
+
+/** Checks the layout of the current page at both widths. */
+export async function inspectLayout(page, name) {
+  await page.getByRole("main").getByText("Loading…").first().waitFor({ state: "detached" });
+  for (const [device, size] of Object.entries(SIZES)) {
+    await page.setViewportSize(size);
+    complaints.push(...(await page.evaluate(faults)).map((fault) => `${name}, ${device}: ${fault}`));
+    await screenshot(page, `${name}-${device}`, { fullPage: true });
+  }
 }
 
 export function launch() {

@@ -168,7 +168,7 @@ test("a Deployment is scaled, and its pods appear by themselves", async () => {
   await page.getByLabel("Replicas").fill("4");
   await press("Scale");
   await see("Pods (4)");
-  await until("four pods run", WAIT_MS, async () => (await page.locator("tbody .badge.good").count()) === 4);
+  await until("four pods run", WAIT_MS, async () => (await page.locator("tbody .badge").getByText("Running").count()) === 4);
   // What others do is seen, too.
   await cluster.stay("scale", "deployment/web", "-n", "shop", "--replicas=3");
   await see("Pods (3)");

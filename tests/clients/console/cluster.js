@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 const PORTS = ["api", "failover", "store", "store-peer", "kubelet", "proxy", "proxy-health", "controllers", "scheduler"];
 const START_MS = 60_000;
 const STOP_MS = 30_000;
+const LINK_LOCAL_MODE = "/proc/sys/net/ipv6/conf/default/addr_gen_mode";
 
 /** The folder with the programs of deploy/build. */
 const programs = process.env.FORESTAY_BIN ?? "bin";
@@ -28,6 +29,8 @@ export class Cluster {
   /** The cluster of tests/applications that this process runs in. */
   static current() {
     if (!process.env.APPLICATIONS_CLUSTER) throw new Error("this test needs a real cluster: run tests/clients/console/run shop");
+    // Chromium aborts requests when the addresses in its network namespace change, so pod interfaces must not get one.
+    if (fs.existsSync(LINK_LOCAL_MODE)) fs.writeFileSync(LINK_LOCAL_MODE, "1");
     const folder = fs.mkdtempSync(path.join(os.tmpdir(), "forestay-console."));
     return Object.assign(new Cluster(), { folder, kubeconfig: process.env.KUBECONFIG, processes: [] });
   }

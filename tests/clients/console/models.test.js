@@ -6,7 +6,7 @@ import { gzipSync } from "node:zlib";
 
 import { DAEMON_SETS, DEPLOYMENTS, HTTP_ROUTES, INGRESSES, JOBS, PODS, REPLICATION_CONTROLLERS, pathOf } from "./assets/js/api/resources.js";
 import { changes, diff, merge } from "./assets/js/model/diff.js";
-import { routeOf } from "./assets/js/model/gateway.js";
+import { hostsFor, routeOf } from "./assets/js/model/gateway.js";
 import { pathThrough } from "./assets/js/model/graph.js";
 import { LogBuffer } from "./assets/js/model/log.js";
 import { manifestOf } from "./assets/js/model/manifest.js";
@@ -20,6 +20,8 @@ import { route, schemeOf } from "./assets/js/model/route.js";
 import { decoded, masked } from "./assets/js/model/secret.js";
 import { span } from "./assets/js/model/time.js";
 import { changesOf, histogram, ofEvent } from "./assets/js/model/timeline.js";
+import { variablesOf } from "./assets/js/model/variables.js";
+import { overall, verdictsOf, withVerdict } from "./assets/js/model/verdict.js";
 import { deploymentRevisions, health, labelsOf, podsByWorkload, progress, undo } from "./assets/js/model/workload.js";
 import { decodeFile, documents, fieldAt, onlyItem, podTemplateOf, statusOf, withoutManagedFields } from "./assets/js/model/yaml.js";
 
@@ -359,4 +361,30 @@ test("the Deploy form quotes variables and rejects incomplete input", () => {
   assert.match(manifest({ variables: "# note\r\nA=b=c: }\r\n\r\nB=" }), /- \{name: "A", value: "b=c: \}"\}\n +- \{name: "B", value: ""\}\n$/);
   assert.throws(() => manifest({ variables: "A=1\nB" }), /Line 2/);
   assert.throws(() => manifest({ host: "a.test" }), /requires a container port/);
+});
+
+test("only a complete check with a working verdict is green", () => {
+  const moodOf = (found) => withVerdict({ mood: "good", text: "Ready" }, found).mood;
+  const [working, unknown, warning, failing] = ["working", "unknown", "warning", "failing"].map((verdict) => ({ verdict, requests: verdict }));
+  assert.deepEqual([working, unknown, warning, failing, undefined].map(moodOf), ["good", "done", "busy", "bad", "done"]);
+  const releases = [[unknown, working], [{ verdict: "working" }, unknown], [working, undefined], [working, undefined, failing]];
+  assert.deepEqual(releases.map(overall).map(moodOf), ["good", "done", "done", "bad"]);
+  const object = { kind: "Pod", name: "web" };
+  assert.deepEqual([[], ["logs"]].map((unreadable) => moodOf(verdictsOf({ verdicts: [{ object, ...working }], unreadable })("Pod", object))), ["good", "done"]);
+});
+
+test("variables follow precedence, hide credentials and are bounded", () => {
+  const env = [{ name: "A", value: "own" }, { name: "DB", value: "postgres://app:x@db" }, { name: "DB_PASSWORD", value: "x" }];
+  const envFrom = [{ configMapRef: { name: "settings" } }, { prefix: "S_", secretRef: { name: "login" } }];
+  const dataOf = () => ({ A: "shared", B: "shared" });
+  const shown = variablesOf({ env, envFrom }, dataOf).variables.map(({ name, value }) => `${name}=${value.replace(/•+/, "masked")}`);
+  assert.deepEqual(shown, ["A=own", "B=shared", "DB=masked", "DB_PASSWORD=masked", "S_*=masked"]);
+  assert.ok(variablesOf({ envFrom: Array(2000).fill(envFrom[0]) }, dataOf).isTruncated);
+});
+
+test("a backend's URL has its own host and path", () => {
+  const rule = (host, path, name) => ({ host, http: { paths: [{ path, backend: { service: { name } } }] } });
+  const rules = [rule("a.test", "/", "web"), rule("a.test", "/api", "api"), rule("b.test", "/", "web")];
+  const found = routeOf(INGRESSES, { metadata: { name: "site" }, spec: { rules } }, []);
+  assert.deepEqual(hostsFor(found, ({ name }) => name === "api").map(({ url }) => url), ["http://a.test/api"]);
 });

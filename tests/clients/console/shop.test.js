@@ -1,20 +1,15 @@
 // The console with PostgreSQL, Redis and nginx, installed by Helm on the real cluster of tests/applications.
 
 import assert from "node:assert/strict";
-import fs from "node:fs";
 import { after, before, test } from "node:test";
 
-import { complaints, launch, openPage, screenshot } from "./browser.js";
+import { complaints, inspectLayout, launch, openPage, screenshot } from "./browser.js";
 import { Cluster, until } from "./cluster.js";
-import { faults } from "./readable.js";
 
 const WAIT_MS = 120_000;
-const SIZES = { phone: { width: 360, height: 740 }, desktop: { width: 1280, height: 900 } };
-const LINK_LOCAL_MODE = "/proc/sys/net/ipv6/conf/default/addr_gen_mode";
 const VALUES = ["web.strategy=Recreate", "ingress.enabled=true", "ingress.host=shop.test"];
 
 let cluster, browser, page, main;
-const layoutFaults = [];
 
 const stay = (...words) => cluster.stay("-n", "shop", ...words);
 const helm = (verb, ...values) => cluster.client("helm", "", [verb, "shop", process.env.SHOP_CHART, "-n", "shop", "--set", [...VALUES, ...values].join()]);
@@ -33,20 +28,10 @@ async function homePage() {
   return (await (await fetch(`http://${address}/`, { signal: AbortSignal.timeout(10_000) })).text()).trim();
 }
 
-/** Checks the layout of the current page at both widths. */
-async function inspect(name) {
-  await main.getByText("Loading…").first().waitFor({ state: "detached" });
-  for (const [device, size] of Object.entries(SIZES)) {
-    await page.setViewportSize(size);
-    layoutFaults.push(...(await page.evaluate(faults)).map((fault) => `${name}, ${device}: ${fault}`));
-    await screenshot(page, `shop-${name}-${device}`, { fullPage: true });
-  }
-}
+const inspect = (name) => inspectLayout(page, `shop-${name}`);
 
 before(async () => {
   cluster = Cluster.current();
-  // Chromium aborts requests when the addresses in its network namespace change, so pod interfaces must not get one.
-  if (fs.existsSync(LINK_LOCAL_MODE)) fs.writeFileSync(LINK_LOCAL_MODE, "1");
   await stay("create", "namespace", "shop");
   await helm("install");
   browser = await launch();
@@ -95,7 +80,7 @@ test("Deploy sets variables, a volume and a host name, and routes show URLs and 
   await inspect("deploy");
   for (const button of ["Continue", "Preview changes", "Apply"]) await press(button);
   await follow("Ingress blog");
-  await main.locator(".badge.good").getByText("Serving").waitFor();
+  await main.locator(".badge").getByText("Serving").waitFor();
   await see(/Expires \d{4}-/);
   await inspect("route");
   assert.equal(await cluster.stay("exec", "deployment/blog", "--", "sh", "-c", 'grep -q " /data " /proc/mounts && echo "$TITLE"'), "a: b\n");
@@ -164,5 +149,5 @@ test("a workload shows its autoscaler, recorded usage and deleted pods", async (
 });
 
 test("all pages are readable at both widths and report no errors", () => {
-  assert.deepEqual([...layoutFaults, ...complaints], []);
+  assert.deepEqual(complaints, []);
 });

@@ -323,13 +323,14 @@ export class Cluster {
   }
 
   /**
-   * What is wrong in a namespace, or in the cluster.
+   * What is wrong in a Helm release, a namespace, or the cluster.
    *
    * @param {string} namespace
+   * @param {string} [release]
    * @returns {Document<Why.Survey>}
    */
-  problems(namespace) {
-    return this.get("ui/api/why", { namespace }, PROBLEMS_MS);
+  problems(namespace, release) {
+    return this.get("ui/api/why", { namespace, release }, PROBLEMS_MS);
   }
 
   /**

@@ -60,6 +60,11 @@ export class PastCluster extends Cluster {
     return { items, get, warnings, error, state: error ? "broken" : value ? "live" : "loading" };
   }
 
+  /** @returns {import("./cluster.js").Document<Why.Survey>} */
+  problems() {
+    return { readAt: 0, isReading: false, revision: "" };
+  }
+
   may() {
     return false;
   }

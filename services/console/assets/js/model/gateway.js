@@ -73,6 +73,20 @@ export function withBackends(route, problemOf) {
   return broken ? { ...route, mood: "bad", text: `Service ${broken.name} ${problemOf(broken)}` } : route;
 }
 
+/**
+ * The hosts of a route that lead to certain backends, each with its backend's path in the URL.
+ *
+ * @param {Route} route
+ * @param {(backend: Backend) => boolean} isWanted
+ * @returns {Host[]}
+ */
+export const hostsFor = ({ hosts, backends }, isWanted) =>
+  backends.filter(isWanted).flatMap((backend) => {
+    const [, name, path = ""] = /^([^/]*)([^,]*)/.exec(backend.path) ?? [];
+    const suffix = path !== "/" && LITERAL_PATH.test(path) ? path : "";
+    return hosts.filter((host) => !name || host.name === name).map((host) => ({ ...host, url: host.url && host.url.split("/", 3).join("/") + suffix }));
+  });
+
 /** @param {K8s.RouteRule | undefined} rule */
 const pathsOf = (rule) => rule?.http?.paths.map(({ path = "/" }) => path) ?? rule?.matches?.flatMap(({ path }) => path?.value ?? []) ?? [];
 

@@ -3,6 +3,7 @@
 import { ClaimPhase } from "../api/status.js";
 import { scaling } from "./autoscaler.js";
 import { matches, summary } from "./pod.js";
+import { moodOfPart, withVerdict } from "./verdict.js";
 import { health, podsByWorkload, templateOf } from "./workload.js";
 
 /** More pods of one workload are counted. */
@@ -29,6 +30,7 @@ const CLAIM = "PersistentVolumeClaim";
  * @property {K8s.Service[]} services
  * @property {{ resource: K8s.Resource, workload: K8s.Workload }[]} workloads
  * @property {K8s.Pod[]} pods
+ * @property {import("./verdict.js").Verdicts} [verdictOf]
  * @property {(kind: string, name: string) => boolean} isMissing False where that is not known.
  */
 
@@ -51,7 +53,7 @@ export function applications(objects) {
 }
 
 /** @param {Objects} objects */
-function boxesOf({ routes, autoscalers, claims, services, workloads, pods, isMissing }) {
+function boxesOf({ routes, autoscalers, claims, services, workloads, pods, isMissing, verdictOf = () => undefined }) {
   /** @type {Map<string, Box>} */
   const boxes = new Map();
   /** @type {(column: number, kind: string, name: string, state: Partial<Box>) => string} */
@@ -60,8 +62,6 @@ function boxesOf({ routes, autoscalers, claims, services, workloads, pods, isMis
     if (!boxes.has(key)) boxes.set(key, { key, kind, name, column, mood: "done", text: "", next: [], ...state });
     return key;
   };
-  const addPod = (/** @type {number} */ column, /** @type {K8s.Pod} */ pod, /** @type {string[]} */ next = []) =>
-    add(column, "Pod", pod.metadata.name, { mood: summary(pod).mood, text: summary(pod).word, next });
   const claimStates = new Map(claims.map((claim) => [`${CLAIM}/${claim.metadata.name}`, claimState(claim)]));
   const addUsed = (/** @type {unknown} */ spec) =>
     used(spec).map(({ kind, name, isOptional }) =>
@@ -73,24 +73,28 @@ function boxesOf({ routes, autoscalers, claims, services, workloads, pods, isMis
   for (const { resource, workload } of workloads.filter(({ workload }) => !hasController(workload))) {
     const { name, uid = "" } = workload.metadata;
     const own = [...(owned.get(uid) ?? [])].sort((a, b) => Number(summary(b).mood === "bad") - Number(summary(a).mood === "bad"));
-    const next = own.slice(0, PODS_MAX).map((pod) => addPod(3, pod));
+    const found = verdictOf(resource.kind, workload.metadata);
+    const next = own.slice(0, PODS_MAX).map((pod) => add(3, "Pod", pod.metadata.name, { mood: moodOfPart(summary(pod).mood, found), text: summary(pod).word }));
     if (own.length > PODS_MAX) next.push(add(3, "", `and ${own.length - PODS_MAX} more pods`, { key: `more/${uid}` }));
     for (const template of workload.spec?.volumeClaimTemplates ?? []) {
       // Claims outlive their pods, so they are matched by name.
       const created = claims.filter(({ metadata }) => /^(.*)-\d+$/.exec(metadata.name)?.[1] === `${template.metadata.name}-${name}`);
       next.push(...created.map((claim) => add(3, CLAIM, claim.metadata.name, claimState(claim))));
     }
-    const { mood, text } = health(resource, workload, own);
+    const { mood, text } = withVerdict(health(resource, workload, own), found);
     const template = templateOf(workload);
     served.push({ key: add(2, resource.kind, name, { mood, text, next: [...next, ...addUsed(template?.spec)] }), labels: template?.metadata?.labels });
     // Pods have more labels than their template.
     for (const { metadata } of own) served.push({ key: `${resource.kind}/${name}`, labels: metadata.labels });
   }
   const ofWorkloads = new Set(workloads.flatMap(({ workload }) => (hasController(workload) ? [] : (owned.get(workload.metadata.uid ?? "") ?? []))));
-  for (const pod of pods.filter((pod) => !ofWorkloads.has(pod))) served.push({ key: addPod(2, pod, addUsed(pod.spec)), labels: pod.metadata.labels });
+  for (const pod of pods.filter((pod) => !ofWorkloads.has(pod))) {
+    const status = withVerdict({ mood: summary(pod).mood, text: summary(pod).word }, verdictOf("Pod", pod.metadata));
+    served.push({ key: add(2, "Pod", pod.metadata.name, { ...status, next: addUsed(pod.spec) }), labels: pod.metadata.labels });
+  }
   for (const { metadata, isPast, spec: { selector, type = "" } = {} } of services) {
     const next = selector ? served.filter(({ labels }) => matches({ matchLabels: selector }, labels)).map(({ key }) => key) : [];
-    add(1, "Service", metadata.name, selector && next.length === 0 && !isPast ? { mood: "bad", text: "Selects nothing" } : { text: type, next });
+    add(1, "Service", metadata.name, selector && next.length === 0 && !isPast ? { mood: "bad", text: "Selects nothing" } : withVerdict({ mood: "done", text: type, next }, verdictOf("Service", metadata)));
   }
   for (const autoscaler of autoscalers) {
     const { kind, name } = autoscaler.spec.scaleTargetRef;
@@ -102,7 +106,8 @@ function boxesOf({ routes, autoscalers, claims, services, workloads, pods, isMis
       if (namespace !== metadata.namespace) return add(1, "Service", name, { key: `Service/${namespace}/${name}`, namespace, text: `In ${namespace}` });
       return add(1, "Service", name, isMissing("Service", name) ? { mood: "bad", text: "Missing" } : {});
     });
-    add(0, resource.kind, metadata.name, { mood, text: mood === "bad" || mood === "busy" ? text : hosts.map(({ name }) => name).join(", "), next });
+    const label = mood === "bad" || mood === "busy" ? text : hosts.map(({ name }) => name).join(", ");
+    add(0, resource.kind, metadata.name, withVerdict({ mood, text: label, next }, verdictOf(resource.kind, metadata)));
   }
   return boxes;
 }

@@ -2,6 +2,7 @@
 
 import { AUTOSCALERS, CLAIMS, CONFIG_MAPS, NAMESPACES, PODS, SECRETS, SERVICES, WORKLOADS } from "../api/resources.js";
 import { applications } from "../model/map.js";
+import { current, verdictsOf } from "../model/verdict.js";
 import { h } from "../view/dom.js";
 import { kindIcon } from "../view/icons.js";
 import { badge, link, objectLink, shortened, state, withQuery } from "../view/parts.js";
@@ -19,7 +20,7 @@ const SHORT_KINDS = new Map([[CLAIMS.kind, "Volume claim"], [AUTOSCALERS.kind, "
 export function mapPage(app) {
   const only = app.query.get("of") ?? "";
   const readRoutes = routeReader(app);
-  const mapped = remembered((/** @type {any[]} */ ...[namespace, routes, pods, autoscalers, ...lists]) => {
+  const mapped = remembered((/** @type {any[]} */ ...[namespace, survey, routes, pods, autoscalers, ...lists]) => {
     /** @type {Map<string, K8s.Any[] | undefined>} */
     const known = new Map([SECRETS, ...WATCHED].map(({ kind }, at) => [kind, lists[at]]));
     const found = applications({
@@ -29,6 +30,7 @@ export function mapPage(app) {
       services: known.get(SERVICES.kind) ?? [],
       claims: known.get(CLAIMS.kind) ?? [],
       workloads: WORKLOADS.flatMap((resource) => (known.get(resource.kind) ?? []).map((workload) => ({ resource, workload }))),
+      verdictOf: verdictsOf(survey),
       isMissing: (kind, name) => known.get(kind)?.every(({ metadata }) => metadata.name !== name) ?? false,
     });
     return found.filter(({ boxes }) => !only || boxes.some(({ key }) => key === only)).map((one) => picture(one, namespace));
@@ -44,7 +46,7 @@ export function mapPage(app) {
       const { routes, lists } = readRoutes(namespace);
       const listSecrets = () => app.cluster.listMetadata(SECRETS, namespace);
       const secrets = app.cluster.may("list", SECRETS, namespace) ? app.cluster.document(`secrets ${namespace}`, SECRETS_MS, listSecrets).value : undefined;
-      const pictures = mapped(namespace, routes, pods.items, autoscalers.items, secrets, ...watched.map(({ items, state }) => (state === "live" ? items : undefined)));
+      const pictures = mapped(namespace, current(app.cluster.problems(namespace)), routes, pods.items, autoscalers.items, secrets, ...watched.map(({ items, state }) => (state === "live" ? items : undefined)));
       const notice = state(pods, autoscalers, ...watched, ...lists);
       return [notice, pictures, !notice && pictures.length === 0 && h("p", { class: "quiet" }, `There is nothing to show in ${namespace}.`)];
     },

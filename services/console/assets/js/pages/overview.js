@@ -4,7 +4,8 @@ import { NODES, PODS } from "../api/resources.js";
 import { fullDisks, hasDiskPressure, isReady } from "../model/node.js";
 import { summary } from "../model/pod.js";
 import { amount, bytes, display, requested } from "../model/quantity.js";
-import { diagnosis } from "../view/diagnosis.js";
+import { current } from "../model/verdict.js";
+import { recoverableData, titledDiagnosis } from "../view/diagnosis.js";
 import { h } from "../view/dom.js";
 import { graphs } from "../view/graph.js";
 import { entryView } from "../view/history.js";
@@ -51,6 +52,8 @@ export function overviewPage(app) {
         );
       });
       const isIdle = pods.state === "live" && !pods.items.some(({ metadata }) => metadata.namespace !== "kube-system");
+      const survey = current(app.cluster.problems(app.namespace));
+      const isFailing = survey?.verdicts?.some(({ requests }) => requests === "failing");
       const disks = nodeDisks(app, nodes.items);
       const warnings = [...disks.warnings, ...storeWarnings(app)];
       return [
@@ -60,7 +63,7 @@ export function overviewPage(app) {
           { class: "cards totals" },
           nodes.items.length > 0 && card("Nodes", link("nodes"), [["good", ready, "ready"], ["bad", nodes.items.length - ready, "not ready"]]),
           card("Pods", link("pods"), [
-            ["good", good, "running"],
+            isFailing ? ["bad", good, "running; some requests fail"] : [survey?.problems.length === 0 ? "good" : "done", good, "running"],
             ["busy", busy, "starting or terminating"],
             ["bad", bad, "unhealthy"],
             ["done", done, "done"],
@@ -69,6 +72,7 @@ export function overviewPage(app) {
         ),
         warnings.length > 0 && section("Running out of space", warnings),
         problems(app, warnings.length > 0),
+        recoverableData(app, app.namespace),
         isIdle && firstSteps(app),
         graphs(app, app.namespace ? "pods" : "nodes", { namespace: app.namespace }),
         recentChanges(app),
@@ -179,17 +183,19 @@ function problems(app, hasWarnings) {
   if (error) return section("Problems", problem(error));
   if (!value) return section("Problems", h("p", { class: "quiet", role: "status" }, "Checking…"));
   const age = [since(new Date(readAt).toISOString()), " ago."];
-  if (value.problems.length === 0) return section("Problems", h("p", { class: "quiet" }, hasWarnings ? "No other problems were found " : "No problems were found ", age));
-  return section(
-    "Problems",
-    h("p", { class: "quiet" }, `${count(value.problems.length, "problem")} found `, age),
-    value.problems.map((found) => {
-      const { kind, namespace = "", name } = found.object;
-      const place = namespace && !app.namespace ? ` in ${namespace}` : "";
-      const title = h("h3", null, `${kind} `, objectLink(kind, namespace, name), place);
-      return h("article", { key: `${kind}/${namespace}/${name}` }, title, diagnosis(found));
-    }),
-  );
+  const { problems, warnings = [], unverified = [], unreadable } = value;
+  const summary = problems.length > 0 ? `${count(problems.length, "problem")} found ` : hasWarnings ? "No other problems were found " : "No problems were found ";
+  const links = unverified.map(({ kind, namespace = "", name }) => h("p", null, objectLink(kind, namespace, name, `${kind} ${namespace}/${name}`)));
+  return [
+    section(
+      "Problems",
+      h("p", { class: "quiet" }, summary, age),
+      problems.map((found) => titledDiagnosis(found, app.namespace)),
+      links.length > 0 && h("details", { class: "quiet" }, h("summary", null, `No successful request was seen for ${count(links.length, "object")}`), links),
+      unreadable.length > 0 && h("p", { class: "quiet" }, `The check could not read ${unreadable.join(", ")}.`),
+    ),
+    warnings.length > 0 && section("Warnings", warnings.map((found) => titledDiagnosis(found, app.namespace))),
+  ];
 }
 
 /**
@@ -203,7 +209,7 @@ const card = (title, href, counts) =>
     { class: "card", key: title },
     h("h2", null, h("a", { href }, title)),
     counts.filter(([, count], at) => count > 0 || at === 0).map(([mood, count, text]) => {
-      return h("p", { key: mood }, badge(mood, `${count.toLocaleString()} ${text}`));
+      return h("p", { key: text }, badge(mood, `${count.toLocaleString()} ${text}`));
     }),
   );
 

@@ -12,15 +12,17 @@ import { Table } from "../view/table.js";
 import { deletedPodView } from "./deleted-pods.js";
 
 /** @typedef {import("../view/app.js").App} App */
+/** @typedef {import("../model/gateway.js").Status["mood"]} Mood */
 
 /** @param {K8s.Pod} pod */
 export const podKey = ({ metadata }) => metadata.uid ?? metadata.name;
 
 /**
  * @param {boolean} hasNamespace
+ * @param {(mood: Mood) => Mood} [adjust] Changes the color of a status.
  * @returns {import("../view/table.js").Column<K8s.Pod>[]}
  */
-export function podColumns(hasNamespace) {
+export function podColumns(hasNamespace, adjust = (mood) => mood) {
   /** @type {import("../view/table.js").Column<K8s.Pod>[]} */
   const columns = [
     {
@@ -29,7 +31,7 @@ export function podColumns(hasNamespace) {
       order: ({ metadata }) => metadata.name,
       cell: ({ metadata: { namespace = "", name } }) => nameLink(link("pods", namespace, name), name),
     },
-    { title: "Status", order: (pod) => summary(pod).word, cell: (pod) => badge(summary(pod).mood, summary(pod).word) },
+    { title: "Status", order: (pod) => summary(pod).word, cell: (pod) => badge(adjust(summary(pod).mood), summary(pod).word) },
     { title: "Ready", style: "short wide", cell: (pod) => `${summary(pod).ready}/${summary(pod).total}` },
     { title: "Restarts", style: "short wide", order: (pod) => summary(pod).restarts, cell: (pod) => summary(pod).restarts },
     { title: "Node", style: "wide", order: ({ spec }) => spec?.nodeName ?? "", cell: ({ spec }) => spec?.nodeName },

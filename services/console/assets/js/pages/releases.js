@@ -1,15 +1,16 @@
 // Helm releases: their health, objects, revisions and undo.
 
 import { ApiError } from "../api/client.js";
-import { CONFIG_MAPS, PODS, SECRETS, WORKLOADS, pathOf } from "../api/resources.js";
+import { CONFIG_MAPS, PODS, ROUTES, SECRETS, SERVICES, WORKLOADS, pathOf } from "../api/resources.js";
 import { decodeRecord, releaseOf, releasesOf } from "../model/release.js";
+import { current, overall, verdictsOf, withVerdict } from "../model/verdict.js";
 import { health, podsByWorkload } from "../model/workload.js";
-import { why } from "../view/diagnosis.js";
+import { recoverableData, titledDiagnosis, why } from "../view/diagnosis.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
 import { entryView } from "../view/history.js";
 import { kindIcon } from "../view/icons.js";
-import { ago, badge, facts, link, nameLink, objectAddress, pending, section, withQuery, yamlAddress } from "../view/parts.js";
+import { ago, badge, facts, link, nameLink, objectAddress, pending, problem, section, withQuery, yamlAddress } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
 import { hostLink, routeReader } from "./routes.js";
 
@@ -70,23 +71,34 @@ function workloadReader(app) {
 /** @param {Workloads} workloads */
 const worstOf = (workloads) => workloads.find(({ mood }) => mood === "bad") ?? workloads.find(({ mood }) => mood === "busy");
 
-/** @param {Workloads} workloads */
-function healthBadge(workloads) {
+/**
+ * @param {Workloads} workloads
+ * @param {import("../model/verdict.js").Finding | undefined} found
+ */
+function healthBadge(workloads, found) {
   const worst = worstOf(workloads) ?? workloads.find(({ object }) => object.spec?.replicas === 0);
-  return worst ? badge(worst.mood, `${worst.object.metadata.name}: ${worst.text}`) : workloads.length > 0 && badge("good", "All workloads are ready");
+  const { mood, text } = withVerdict({ mood: worst?.mood ?? "good", text: worst ? `${worst.object.metadata.name}: ${worst.text}` : "All workloads are ready" }, found);
+  return workloads.length > 0 && badge(mood, text);
 }
 
 /** @param {Revision} revision */
-const statusBadge = ({ status }) => badge(status === "deployed" ? "good" : status === "failed" ? "bad" : /^pending|^uninstalling/.test(status) ? "busy" : "done", status);
+const statusBadge = ({ status }) => badge(status === "failed" ? "bad" : /^pending|^uninstalling/.test(status) ? "busy" : "done", status);
 
 /** @param {App} app */
 export function releasesPage(app) {
   const workloadsOf = workloadReader(app);
+  const verdicts = remembered(verdictsOf);
+  const healthOf = (/** @type {Release} */ release) => {
+    const [workloads, verdictOf] = [workloadsOf(app.namespace, release), verdicts(current(app.cluster.problems(app.namespace)))];
+    const isMember = (/** @type {K8s.Any} */ object) => releaseOf(object)?.name === release.name && releaseOf(object)?.namespace === release.namespace;
+    const others = [SERVICES, ...ROUTES].flatMap((resource) => app.cluster.watchOptional(resource, app.namespace).items.filter(isMember).map((object) => ({ resource, object })));
+    return healthBadge(workloads, overall([...workloads, ...others].map(({ resource, object }) => verdictOf(resource.kind, object.metadata))));
+  };
   /** @type {import("../view/table.js").Column<Release>[]} */
   const columns = [
     { title: "Name", order: ({ name }) => name, cell: ({ namespace, name }) => nameLink(link("releases", namespace, name), name) },
     { title: "Namespace", style: "kind wide", order: ({ namespace }) => namespace, cell: ({ namespace }) => namespace },
-    { title: "Health", style: "long", cell: (release) => healthBadge(workloadsOf(app.namespace, release)) },
+    { title: "Health", style: "long", cell: healthOf },
     { title: "Helm status", style: "wide", order: ({ latest }) => latest.status, cell: ({ latest }) => statusBadge(latest) },
     { title: "Revision", style: "short wide", cell: ({ latest }) => latest.number },
     { title: "Chart", style: "wide", cell: ({ latest }) => readRecord(app, latest).value?.chart },
@@ -116,6 +128,10 @@ export function releasePage(app, namespace, name) {
     const routes = readRoutes(namespace).routes.filter(({ object }) => releaseOf(object)?.name === name);
     const urls = routes.flatMap(({ hosts }) => hosts).map((host) => h("p", null, hostLink(host)));
     const worst = worstOf(workloads);
+    const survey = app.cluster.problems(namespace, name);
+    const { problems = [], warnings = [], verdicts = [] } = current(survey) ?? {};
+    const verdictOf = verdictsOf(current(survey));
+    const statuses = [...workloads, ...routes].map((one) => withVerdict(one, verdictOf(one.resource.kind, one.object.metadata)));
     const revisions = release.revisions.slice(0, REVISIONS_MAX).map((revision) => {
       const { value } = readRecord(app, revision);
       return h("li", null, h("strong", null, `Revision ${revision.number}`), statusBadge(revision), ago(revision.metadata.creationTimestamp), value && h("span", null, `${value.chart}: ${value.description}`));
@@ -124,15 +140,18 @@ export function releasePage(app, namespace, name) {
       h(
         "div",
         { class: "actions spread" },
-        h("p", null, healthBadge(workloads)),
+        h("p", null, healthBadge(workloads, overall(verdicts.map(({ object }) => verdictOf(object.kind, object))))),
         h("a", { class: "button", href: withQuery(link("map"), { namespace }) }, "Map"),
         h("a", { class: "button", href: withQuery(link("pods", "deleted"), { namespace }) }, "Deleted pods"),
         h("a", { class: "button", href: withQuery(link("history", "helm"), { namespace, release: name }) }, "Undo last operation…"),
       ),
-      worst && why(app.cluster.why(worst.resource, worst.object, worst.text)),
+      problem(survey.error),
+      worst && problems.length === 0 && why(app.cluster.why(worst.resource, worst.object, worst.text)),
+      [...problems, ...warnings].map((found) => titledDiagnosis(found, namespace)),
+      recoverableData(app, namespace),
       facts([["Chart", record.value?.chart], ["App version", record.value?.appVersion], ["Helm status", statusBadge(release.latest)], ["URL", urls.length > 0 && urls]]),
       section("Revisions", h("ul", { class: "revisions" }, revisions)),
-      section("Objects", pending(record), h("ul", { class: "objects" }, record.value?.objects.map((object) => objectItem(app, { ...object, namespace: object.namespace || namespace }, [...workloads, ...routes])))),
+      section("Objects", pending(record), h("ul", { class: "objects" }, record.value?.objects.map((object) => objectItem(app, { ...object, namespace: object.namespace || namespace }, statuses)))),
     ];
   };
   return {

@@ -2,6 +2,7 @@
 
 import { ENDPOINT_SLICES, GATEWAYS, INGRESSES, ROUTES, SERVICES } from "../api/resources.js";
 import { routeOf, withBackends } from "../model/gateway.js";
+import { current, verdictsOf, withVerdict } from "../model/verdict.js";
 import { why } from "../view/diagnosis.js";
 import { h } from "../view/dom.js";
 import { Filter } from "../view/filter.js";
@@ -9,6 +10,7 @@ import {
   badge, commandLine, deleteButton, eventsOf, facts, historyLink, link, mapLink, missing, nameLink, objectLink, releaseLink, section, state, yamlLink,
 } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
+import { traffic } from "../view/traffic.js";
 
 /** @typedef {import("../view/app.js").App} App */
 /** @typedef {import("../model/gateway.js").Route} Route */
@@ -48,9 +50,11 @@ export const hostLink = ({ name, url }) => (url ? h("a", { href: url, target: "_
 export function routesPage(app) {
   /** @typedef {{ route: Route, host?: import("../model/gateway.js").Host }} Row */
   const read = routeReader(app);
-  const rowsOf = remembered((/** @type {Route[]} */ routes) =>
-    routes.flatMap((route) => (route.hosts.length > 0 ? route.hosts : [undefined]).map((host) => ({ route, host }))),
-  );
+  const rowsOf = remembered((/** @type {any[]} */ ...[routes, survey]) => {
+    const verdictOf = verdictsOf(survey);
+    const checked = /** @type {Route[]} */ (routes).map((route) => withVerdict(route, verdictOf(route.resource.kind, route.object.metadata)));
+    return checked.flatMap((route) => (route.hosts.length > 0 ? route.hosts : [undefined]).map((host) => ({ route, host })));
+  });
   const page = (/** @type {Route} */ { resource, object: { metadata } }) => link("routes", resource.plural, metadata.namespace ?? "", metadata.name);
   /** @type {import("../view/table.js").Column<Row>[]} */
   const columns = [
@@ -76,7 +80,7 @@ export function routesPage(app) {
     title: "Routes and Ingresses",
     view() {
       const { lists, routes } = read(app.namespace);
-      const [rows, notice] = [rowsOf(routes), state(app.cluster.watch(INGRESSES, app.namespace), ...lists)];
+      const [rows, notice] = [rowsOf(routes, current(app.cluster.problems(app.namespace))), state(app.cluster.watch(INGRESSES, app.namespace), ...lists)];
       if (rows.length > 0 || notice || app.past) return [notice, filter.view(rows), table.view(filter.rows(rows))];
       return [
         h("p", null, "Nothing is published yet. ", h("a", { href: link("deploy") }, "Deploy an image"), " with a host name, or publish an existing Deployment:"),
@@ -102,7 +106,8 @@ export function routePage(app, plural, namespace, name) {
       const objects = app.cluster.watch(resource, namespace);
       const route = read(namespace).routes.find((one) => one.resource === resource && one.object.metadata.name === name);
       if (!route) return !objects.get(namespace, name) && missing(app, objects, resource, namespace, name);
-      const { object, mood, text } = route;
+      const explanation = app.cluster.why(resource, route.object, route.text);
+      const { object, mood, text } = withVerdict(route, current(explanation));
       const hosts = route.hosts.map((host) => {
         const { certificate, issuer, error } = host;
         const details = facts([["Certificate", certificate && badge(certificate.mood, certificate.text)], ["Issuer", issuer === "local" ? "The cluster's local CA. Clients must trust ca.crt from the ConfigMap kube-public/forestay-local-ca." : issuer]]);
@@ -112,7 +117,7 @@ export function routePage(app, plural, namespace, name) {
       return [
         h("div", { class: "actions" }, badge(mood, text), [mapLink, yamlLink, historyLink].map((button) => button(resource, namespace, name)), deleteButton(app, resource, object)),
         state(objects),
-        why(app.cluster.why(resource, object, text)),
+        why(explanation),
         route.errors.filter((error) => error !== text).map((error) => h("p", { class: "bad box" }, error)),
         route.warnings.map((warning) => h("p", { class: "busy box" }, warning)),
         facts([
@@ -121,6 +126,7 @@ export function routePage(app, plural, namespace, name) {
           ["Gateway", object.spec?.parentRefs?.map((parent) => `${parent.namespace ?? namespace}/${parent.name}`).join(", ")],
           ["Helm release", releaseLink(object)],
         ]),
+        !app.past && traffic(app, resource, object),
         hosts.length > 0 && section("Hosts", h("ul", { class: "containers" }, hosts)),
         backends.length > 0 && section("Backends", h("ul", { class: "revisions" }, backends)),
         eventsOf(app, resource, namespace, name),

@@ -1,10 +1,13 @@
 // Workloads, and one of them with its rollout, revision by revision.
 
-import { AUTOSCALERS, CONTROLLER_REVISIONS, CRON_JOBS, DEPLOYMENTS, JOBS, PODS, REPLICA_SETS, WORKLOADS, pathOf } from "../api/resources.js";
+import { AUTOSCALERS, CONTROLLER_REVISIONS, CRON_JOBS, DEPLOYMENTS, JOBS, PODS, REPLICA_SETS, SERVICES, WORKLOADS, pathOf } from "../api/resources.js";
 import { scaling } from "../model/autoscaler.js";
 import { diff } from "../model/diff.js";
+import { hostsFor } from "../model/gateway.js";
+import { matches } from "../model/pod.js";
+import { current, moodOfPart, verdictsOf, withVerdict } from "../model/verdict.js";
 import {
-  ACTIONS, controllerRevisions, deploymentRevisions, health, images, labelsOf, pause, podsByWorkload, restart, scale, suspend, undo,
+  ACTIONS, controllerRevisions, deploymentRevisions, health, images, labelsOf, pause, podsByWorkload, restart, scale, suspend, templateOf, undo,
 } from "../model/workload.js";
 import { podTemplateOf } from "../model/yaml.js";
 import { jobList, nextRun, runNowButton, scheduleFacts } from "../view/cron-job.js";
@@ -17,8 +20,10 @@ import {
   action, badge, conditionsOf, count, deleteButton, eventsOf, facts, historyLink, link, mapLink, missing, nameLink, objectLink, problem, releaseLink, section, since, state, withQuery, yamlLink,
 } from "../view/parts.js";
 import { Table, remembered } from "../view/table.js";
+import { variableList } from "../view/variables.js";
 import { recentlyDeleted } from "./deleted-pods.js";
 import { podColumns, podKey } from "./pods.js";
+import { hostLink, routeReader } from "./routes.js";
 
 /** @typedef {import("../view/app.js").App} App */
 /** @typedef {{ resource: K8s.Resource, workload: K8s.Workload, progress: import("../model/workload.js").Progress }} Row */
@@ -31,13 +36,17 @@ const TEMPLATE_MS = 60_000;
 /** @param {App} app */
 export function workloadsPage(app) {
   // Those that another workload has made are on its page.
-  const listed = remembered((/** @type {any[][]} */ ...[pods = [], ...lists]) => {
+  const listed = remembered((/** @type {any[]} */ ...[survey, pods, ...lists]) => {
+    const verdictOf = verdictsOf(survey);
     const owned = podsByWorkload(pods, lists.flat());
     return lists.flatMap((workloads, at) => {
       const resource = /** @type {K8s.Resource} */ (WORKLOADS[at]);
       /** @type {K8s.Workload[]} */
-      const own = workloads.filter(({ metadata }) => !metadata.ownerReferences?.some((/** @type {K8s.OwnerReference} */ { controller }) => controller));
-      return own.map((workload) => ({ resource, workload, progress: health(resource, workload, owned.get(workload.metadata.uid ?? "") ?? []) }));
+      const own = workloads.filter((/** @type {K8s.Any} */ { metadata }) => !metadata.ownerReferences?.some((/** @type {K8s.OwnerReference} */ { controller }) => controller));
+      return own.map((workload) => {
+        const progress = health(resource, workload, owned.get(workload.metadata.uid ?? "") ?? []);
+        return { resource, workload, progress: withVerdict(progress, verdictOf(resource.kind, workload.metadata)) };
+      });
     });
   });
   const status = (/** @type {Row} */ { resource, workload, progress: { mood, text, desired } }) => {
@@ -68,7 +77,7 @@ export function workloadsPage(app) {
     view() {
       const collections = WORKLOADS.map((resource) => app.cluster.watch(resource, app.namespace));
       const pods = app.cluster.watch(PODS, app.namespace);
-      const rows = listed(pods.items, ...collections.map(({ items }) => items));
+      const rows = listed(current(app.cluster.problems(app.namespace)), pods.items, ...collections.map(({ items }) => items));
       const deploy = app.cluster.may("create", DEPLOYMENTS, app.namespace || "default") && h("a", { class: "button", href: link("deploy") }, "Deploy an image");
       return [state(...collections), filter.view(rows, deploy), table.view(filter.rows(rows))];
     },
@@ -86,7 +95,10 @@ const counts = ({ ready, desired }) => `${ready}/${desired}`;
  */
 export function workloadPage(app, plural, namespace, name) {
   const resource = WORKLOADS.find((resource) => resource.plural === plural) ?? DEPLOYMENTS;
-  const table = new Table(app, `Pods of ${name}`, podColumns(false), podKey);
+  const readRoutes = routeReader(app);
+  /** @type {Why.Diagnosis | undefined} */
+  let found;
+  const table = new Table(app, `Pods of ${name}`, podColumns(false, (mood) => moodOfPart(mood, found)), podKey);
   // Its pods belong to what it has made.
   const made = resource === DEPLOYMENTS ? REPLICA_SETS : resource === CRON_JOBS ? JOBS : undefined;
   const own = remembered((/** @type {any[]} */ ...[pods, made, uid]) => podsByWorkload(pods, made).get(uid) ?? []);
@@ -106,11 +118,15 @@ export function workloadPage(app, plural, namespace, name) {
       const pods = own(all.items, made ? app.cluster.watch(made, namespace).items : NONE, metadata.uid);
       const selector = Object.entries(labelsOf(resource, workload)).map(([key, value]) => `${key}=${value}`).join(",");
       const progress = health(resource, workload, pods);
+      const explanation = app.cluster.why(resource, workload, progress.text);
+      found = current(explanation);
+      const { mood, text } = withVerdict(progress, found);
+      const urls = hostsOf(workload, pods, app.cluster.watch(SERVICES, namespace).items, readRoutes(namespace).routes).map((host) => h("p", null, hostLink(host)));
       return [
         h(
           "div",
           { class: "actions spread" },
-          h("p", null, badge(progress.mood, progress.text)),
+          h("p", null, badge(mood, text)),
           mapLink(resource, namespace, name),
           selector && !app.past && h("a", { class: "button", href: withQuery(link("logs"), { namespace, selector }) }, "Logs"),
           yamlLink(resource, namespace, name),
@@ -118,10 +134,11 @@ export function workloadPage(app, plural, namespace, name) {
         ),
         h("div", { class: "actions" }, actions(app, resource, workload), deleteButton(app, resource, workload)),
         state(workloads),
-        why(app.cluster.why(resource, workload, progress.text)),
+        why(explanation),
         facts([
           ...(resource === CRON_JOBS ? scheduleFacts(app, workload) : []),
           ["Ready", !app.past && resource !== CRON_JOBS && counts(progress)],
+          ["URL", urls.length > 0 && urls],
           ["Helm release", releaseLink(workload)],
           ["Images", images(workload).join(", ")],
           ["Selector", selector],
@@ -134,11 +151,27 @@ export function workloadPage(app, plural, namespace, name) {
           graphs(app, "pods", owned),
           ACTIONS.restart.has(resource) && revisions(workload),
         ],
+        variableList(app, workload),
         conditionsOf(status.conditions),
         eventsOf(app, resource, namespace, name),
       ];
     },
   };
+}
+
+/**
+ * The hosts of the routes that lead to a workload.
+ *
+ * @param {K8s.Workload} workload
+ * @param {K8s.Pod[]} pods
+ * @param {K8s.Service[]} services
+ * @param {import("../model/gateway.js").Route[]} routes
+ */
+function hostsOf(workload, pods, services, routes) {
+  const labels = [templateOf(workload), ...pods].map((pod) => pod?.metadata?.labels);
+  const own = services.filter(({ spec }) => spec?.selector && labels.some((one) => matches({ matchLabels: spec.selector }, one)));
+  const hosts = routes.flatMap((route) => hostsFor(route, ({ namespace, name }) => own.some(({ metadata }) => metadata.namespace === namespace && metadata.name === name)));
+  return [...new Map(hosts.map((host) => [host.url || host.name, host])).values()];
 }
 
 /**

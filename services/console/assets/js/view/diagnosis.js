@@ -4,7 +4,38 @@ import { WORKLOADS } from "../api/resources.js";
 import { moment } from "../model/time.js";
 import { h } from "./dom.js";
 import { suspectView } from "./history.js";
-import { ago, commandLine, deletedLogs, link, objectLink, problem, withQuery } from "./parts.js";
+import { ago, commandLine, deletedLogs, link, objectLink, problem, section, withQuery } from "./parts.js";
+
+/** Each request computes undo plans. */
+const RECOVERABLE_MS = 60_000;
+
+/**
+ * The files that nodes still keep for replaced claims.
+ *
+ * @param {import("./app.js").App} app
+ * @param {string} namespace
+ */
+export function recoverableData(app, namespace) {
+  /** @type {string[]} */
+  const warnings = app.cluster.get("ui/api/recoverable", { namespace }, RECOVERABLE_MS).value ?? [];
+  const boxes = warnings.map((warning) => {
+    const [text = "", command] = warning.split(/(?<=, run:) /);
+    return h("div", { class: "why normal" }, h("p", null, text.charAt(0).toUpperCase(), text.slice(1)), command && commandLine(command));
+  });
+  return boxes.length > 0 && section("Recoverable data", boxes);
+}
+
+/**
+ * A diagnosis below the name of its object.
+ *
+ * @param {Why.Diagnosis} found
+ * @param {string} scope The namespace that the page shows, or "".
+ */
+export function titledDiagnosis(found, scope) {
+  const { kind, namespace = "", name } = found.object;
+  const title = h("h3", null, `${kind} `, objectLink(kind, namespace, name), namespace && !scope ? ` in ${namespace}` : "");
+  return h("article", { key: `${kind}/${namespace}/${name}` }, title, diagnosis(found));
+}
 
 /**
  * Why an object is not as it should be, with what helps.
@@ -17,7 +48,7 @@ export function why({ value, error }) {
 }
 
 /** @param {Why.Diagnosis} found */
-export function diagnosis({ object, verdict, cause, steps, remedies, unreadable, changes = [], readyUntil, warnings = [], deletedPods = [] }) {
+function diagnosis({ object, verdict, cause, steps, remedies, unreadable, changes = [], readyUntil, warnings = [], deletedPods = [] }) {
   const { namespace = "" } = object;
   const workload = [{ object }, ...changes, ...steps].find(({ object }) => WORKLOADS.some(({ kind }) => kind === object.kind))?.object;
   const oldLogs = workload && withQuery(link("logs"), { namespace: workload.namespace ?? "", owner: `${workload.kind}/${workload.name}`, deleted: "yes" });

@@ -63,10 +63,13 @@ pub fn is_volume(entry: &Path) -> bool {
 /// All volume directories, sorted by name and then by time of deletion.
 pub fn list(root: &Path) -> io::Result<Vec<Directory>> {
     let mut all = list_deleted(root)?;
-    all.retain(|directory| directory.deleted_seconds != Some(PURGED));
     let in_place = names(root)?.into_iter().filter(|name| is_valid_name(name) && is_volume(&root.join(name)));
     all.extend(in_place.map(|name| Directory::in_place(&name)));
+    // A directory that was deleted between the two reads is in neither, and an undo would restore an empty volume.
+    all.extend(list_deleted(root)?);
+    all.retain(|directory| directory.deleted_seconds != Some(PURGED));
     all.sort();
+    all.dedup();
     Ok(all)
 }
 

@@ -192,10 +192,10 @@ pub async fn plan(client: &Client, request: &PlanUndoRequest) -> Result<ShownPla
     check_exclusions(request, &plan)?;
     let (mut shown, mut snapshot) = (ShownPlan::of(request, &plan), Snapshot::unread(read::now()));
     let (source, time) = (Source::from(client), shown.time);
-    let decide = |snapshot: &Snapshot| moved_tags::omissions(snapshot, &plan, time);
+    let decide = |snapshot: &Snapshot| moved_tags::findings(snapshot, &plan, time);
     let moved = Box::pin(read::complete(&source, &mut snapshot, decide)).await?;
-    shown.warnings.extend_from_slice(&moved);
-    shown.omissions.extend(moved);
+    shown.warnings.extend(moved.iter().map(|found| found.text.clone()));
+    shown.omissions.extend(moved.into_iter().filter(|found| found.is_omission).map(|found| found.text));
     shown.summary = shown.summarize();
     if let Some(object) = recreated_object(&plan) {
         let mut found = Box::pin(recoverable::warnings(client, &object)).await;
@@ -253,6 +253,10 @@ pub async fn carry_out(
             return Err(conflict(
                 "nothing was undone because the objects changed after the plan was shown: review the new plan",
             ));
+        }
+        // Files can expire, and their node can fail, while the user reads the plan.
+        if let Some(new) = now.omissions.iter().find(|omission| !shown.omissions.contains(omission)) {
+            return Err(conflict(&format!("nothing was undone because the plan has changed: {new}")));
         }
         if plan.steps.iter().any(|step| step.write.is_none()) {
             return Err(conflict("nothing was undone because the same fields have since been changed"));

@@ -50,6 +50,10 @@ class Cluster(Machine, Tools):
             eventually(lambda: self.stay("wait", "--for=condition=Ready", "nodes", "--all"))
             eventually(lambda: self.stay("image", "import", os.environ["APPLICATIONS_IMAGES"]))
 
+    def import_languages(self) -> None:
+        """Adds the images `python` and `node`, which are too large to import into every cluster."""
+        self.stay("image", "import", Path(os.environ["APPLICATIONS_IMAGES"]).with_name("languages.tar"))
+
     def environment(self) -> dict[str, str]:
         inherited = {name: value for name, value in super().environment().items() if not name.startswith(("FORESTAY_", "HELM_"))}
         return inherited | {

@@ -1,4 +1,4 @@
-"""Builds DIRECTORY/images.tar, in the format of `docker save`, from Debian packages. The packages are unpacked, not installed."""
+"""Builds images.tar and languages.tar in DIRECTORY, in the format of `docker save`, from unpacked Debian packages."""
 
 import hashlib
 import json
@@ -8,13 +8,14 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 SOURCES = Path(__file__).parent
-PACKAGES = ["busybox-static", "nginx", "postgresql", "redis-tools", "util-linux"]
+PACKAGES = ["busybox-static", "nginx", "postgresql", "redis-tools", "util-linux", "gunicorn", "python3-flask", "python3-psycopg2", "nodejs"]
 # Of their dependencies, only libraries are needed, and not those of Perl or PostgreSQL's JIT compiler.
-NEEDED = re.compile(r"(?!libllvm|libz3|.*perl)(lib|zlib|busybox|nginx|postgresql|redis|util-linux|tzdata)")
+NEEDED = re.compile(r"(?!libllvm|libz3|.*perl)(lib|zlib|busybox|nginx|postgresql|redis|util-linux|tzdata|python3|gunicorn|node)")
 USERS = {"root": 0, "nginx": 101, "redis": 998, "postgres": 999, "nobody": 65534}
 
 
@@ -66,7 +67,12 @@ class Layer:
 
     def program(self, path: str, target: str | None = None) -> None:
         self.copy(path, target)
-        libraries = output("chroot", self.debian, "/bin/busybox", "env", "LD_TRACE_LOADED_OBJECTS=1", path)
+        self.libraries(path)
+
+    def libraries(self, path: str, *modules: str) -> None:
+        """Copies the libraries of a program, and of the modules that it loads at run time."""
+        env = ["LD_TRACE_LOADED_OBJECTS=1", f"LD_PRELOAD={':'.join(modules)}"]
+        libraries = output("chroot", self.debian, "/bin/busybox", "env", *env, path)
         if "not found" in libraries:
             sys.exit(f"a library of {path} is missing; add its package to NEEDED:\n{libraries}")
         for library in re.findall(r"/\S+", libraries):
@@ -94,7 +100,7 @@ def busybox(layer: Layer) -> dict[str, Any]:
 def postgres(layer: Layer) -> dict[str, Any]:
     version = next(layer.debian.glob("usr/lib/postgresql/*/bin")).parent.name
     home = f"/usr/lib/postgresql/{version}"
-    for name in ["postgres", "initdb", "pg_ctl", "pg_isready", "pg_dump", "psql"]:
+    for name in ["postgres", "initdb", "pg_ctl", "pg_isready", "pg_dump", "pgbench", "psql"]:
         layer.program(f"{home}/bin/{name}")
         layer.path(f"/usr/bin/{name}").symlink_to(f"{home}/bin/{name}")
     layer.copy(f"{home}/lib/plpgsql.so")
@@ -135,24 +141,47 @@ def nginx(layer: Layer) -> dict[str, Any]:
     return {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT", "ExposedPorts": {"80/tcp": {}}}
 
 
+def python(layer: Layer) -> dict[str, Any]:
+    directories = ["/usr/lib/python3", f"/usr/lib/{(layer.debian / 'usr/bin/python3').readlink().name}"]
+    for directory in directories:
+        shutil.copytree(layer.debian / directory.lstrip("/"), layer.path(directory), symlinks=True)
+    layer.copy("/usr/bin/python3")
+    layer.copy("/usr/bin/gunicorn")
+    layer.libraries("/usr/bin/python3", *(f"/{module.relative_to(layer.root)}" for module in layer.root.rglob("*.so")))
+    # Importing writes the bytecode, which every container would otherwise compile again.
+    modules = "flask, gunicorn.app.wsgiapp, gunicorn.glogging, gunicorn.workers.sync, psycopg2.pool, sqlite3, urllib.request"
+    output("chroot", layer.root, "/usr/bin/python3", "-I", "-c", f"import {modules}")
+    return {"Cmd": ["python3"], "Env": ["PYTHONUNBUFFERED=1"]}
+
+
+def node(layer: Layer) -> dict[str, Any]:
+    layer.program("/usr/bin/node")
+    # Debian packages some of the built-in modules separately.
+    if (modules := layer.debian / "usr/share/nodejs").exists():
+        shutil.copytree(modules, layer.path("/usr/share/nodejs"), symlinks=True)
+    return {"Cmd": ["node"]}
+
+
 def add_blob(archive: Path, content: bytes) -> str:
     digest = hashlib.sha256(content).hexdigest()
     (archive / digest).write_bytes(content)
     return digest
 
 
-def build(work: Path, destination: Path) -> None:
-    unpack_debian(work / "debian")
+def build(debian: Path, destination: Path, images: list[Callable[[Layer], dict[str, Any]]]) -> None:
+    work = debian.with_name(destination.stem)
     architecture = output("dpkg", "--print-architecture").strip()
     archive = work / "archive"
-    archive.mkdir()
+    archive.mkdir(parents=True)
     manifest = []
     base: list[str] = []
-    for fill in [busybox, postgres, redis, nginx]:
-        layer = Layer(work / "debian", work / fill.__name__)
+    for fill in dict.fromkeys([busybox, *images]):
+        layer = Layer(debian, work / fill.__name__)
         config = fill(layer)
         layers = [*base, add_blob(archive, subprocess.check_output(["tar", "-c", "--numeric-owner", "-C", layer.root, "."]))]
         base = layers[:1]
+        if fill not in images:
+            continue
         for tag in ["1", "2"]:
             env = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", f"IMAGE_VERSION={tag}", *config.get("Env", [])]
             rootfs = {"type": "layers", "diff_ids": [f"sha256:{digest}" for digest in layers]}
@@ -167,4 +196,7 @@ if __name__ == "__main__":
     os.umask(0o022)
     os.makedirs(sys.argv[1], exist_ok=True)
     with tempfile.TemporaryDirectory(dir=sys.argv[1]) as scratch:
-        build(Path(scratch).resolve(), Path(sys.argv[1]) / "images.tar")
+        packages = Path(scratch).resolve() / "debian"
+        unpack_debian(packages)
+        build(packages, Path(sys.argv[1], "images.tar"), [busybox, postgres, redis, nginx])
+        build(packages, Path(sys.argv[1], "languages.tar"), [python, node])

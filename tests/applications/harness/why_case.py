@@ -1,6 +1,7 @@
 """The format of `stay why` cases, and the grading of an answer."""
 
 import re
+from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -9,6 +10,9 @@ import yaml
 from .process import Result
 
 CASES = Path(__file__).parents[1] / "why_cases"
+FALSE_ALL_CLEAR = "found nothing wrong"
+FALSE_ERROR = "reported a problem in a healthy application"
+NOT_REPRODUCED = "the case could not be reproduced"
 # A ConfigMap that nothing uses. The runner changes it in every case.
 BYSTANDER = "bystander"
 
@@ -27,8 +31,15 @@ class Case:
     unrelated: list[str] = field(default_factory=list)
     cleanup: str = ""
     settle: float = 3
+    recheck: bool = False
+    warning: bool = False
+    files: dict[str, str] | None = None
     quick: bool = False
     known_miss: bool = False
+
+    @property
+    def needs_languages(self) -> bool:
+        return bool(re.search(r"\b(python|node):[12]\b", f"{self.steps} {self.manifest}"))
 
     def __post_init__(self) -> None:
         if not (bool(self.cause) == bool(self.first_line) != self.healthy):
@@ -82,13 +93,13 @@ class Grade:
 def grade(case: Case, answer: Result, namespace: str, unrelated_revisions: set[str]) -> Grade:
     first_line = answer.text.strip().partition("\n")[0]
     violations = []
-    is_content = answer.code == 0 or first_line.lower().startswith("nothing is wrong")
+    is_content = (answer.code == 0 and not case.warning) or first_line.lower().startswith("nothing is wrong")
     if answer.code not in (0, 1):
         violations.append(f"exited with code {answer.code}")
     elif case.healthy and answer.code != 0:
-        violations.append("reported a problem in a healthy application")
+        violations.append(FALSE_ERROR)
     elif not case.healthy and is_content:
-        violations.append("found nothing wrong")
+        violations.append(FALSE_ALL_CLEAR)
     offered = {word for line in re.findall(r"stay undo (.*)", answer.text) for word in re.findall(r"[\w/.-]*\w", line)}
     if BYSTANDER in answer.text or offered & {*unrelated_revisions, *case.unrelated}:
         violations.append("offered an unrelated change")
@@ -99,7 +110,10 @@ def grade(case: Case, answer: Result, namespace: str, unrelated_revisions: set[s
 def score(grades: list[Grade]) -> str:
     broken = sum(not each.case.healthy for each in grades)
     hits = sum(each.names_cause for each in grades)
+    counts = Counter(violation for each in grades for violation in each.violations)
     return (
         f"The first line names the cause in {hits} of {broken} cases ({hits / max(broken, 1):.0%}). "
+        f"False all-clears: {counts[FALSE_ALL_CLEAR]}. False errors: {counts[FALSE_ERROR]}. "
+        f"Not reproduced: {counts[NOT_REPRODUCED]}. "
         f"Healthy controls: {len(grades) - broken}. Cases with violations: {sum(bool(each.violations) for each in grades)}."
     )

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 
 SOURCES = Path(__file__).parent
-PACKAGES = ["busybox-static", "nginx", "postgresql", "redis-tools", "util-linux", "gunicorn", "python3-flask", "python3-psycopg2", "nodejs"]
+PACKAGES = ["busybox-static", "nginx", "postgresql", "redis-tools", "util-linux"]
+PACKAGES += ["gunicorn", "python3-flask", "python3-psycopg2", "nodejs"]
 # Of their dependencies, only libraries are needed, and not those of Perl or PostgreSQL's JIT compiler.
 NEEDED = re.compile(r"(?!libllvm|libz3|.*perl)(lib|zlib|busybox|nginx|postgresql|redis|util-linux|tzdata|python3|gunicorn|node)")
 USERS = {"root": 0, "nginx": 101, "redis": 998, "postgres": 999, "nobody": 65534}

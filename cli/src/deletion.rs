@@ -26,8 +26,7 @@ pub struct DeletionFlags {
     /// Maximum time to wait for an object to be deleted, such as 30s or 5m; 0s waits indefinitely
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = duration::limit)]
     pub timeout: Duration,
-    /// Wait until pruned objects have been deleted; --force always waits. Without --prune and --force, apply waits until
-    /// workloads, Services and routes work
+    /// Wait until pruned objects have been deleted; --force always waits
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub wait: bool,
 }

@@ -78,11 +78,10 @@ def test_errors_of_visitors_and_earlier_errors_do_not_fail_a_release(ns: Namespa
 
 
 @pytest.mark.long
-def test_plain_apply_and_undo_have_the_same_verdict(ns: Namespace) -> None:
+def test_undo_has_the_same_verdict(ns: Namespace) -> None:
     deploy(ns)
     flags = ("--wait", "--stable-for=0s", "--timeout=10s")
-    broken = ns.stay("apply", *flags, "-f", "-", stdin=manifest(ns, port=8081), check=False)
-    assert broken.code == 1 and "stopped working" in broken.err, broken.text
+    assert "--wait has no effect" in ns.stay("apply", "--wait", "-f", "-", stdin=manifest(ns, port=8081)).err
     deploy(ns)
     undone = ns.stay("undo", "service/web", "--yes", *flags, check=False)
     assert undone.code == 1 and "stopped working" in undone.err, undone.text

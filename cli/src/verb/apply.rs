@@ -7,7 +7,6 @@ mod prune_tests;
 mod server_side;
 #[cfg(test)]
 mod tests;
-mod wait;
 
 use std::time::Duration;
 
@@ -71,7 +70,7 @@ pub struct Apply {
     /// are not ready within --timeout (5m by default), or a Service or route breaks
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub atomic: bool,
-    /// With --wait, how long the workloads must stay ready [default: 10s]
+    /// With --atomic --wait, how long the workloads must stay ready [default: 10s]
     #[arg(long, value_name = "SPAN", value_parser = duration::limit)]
     pub stable_for: Option<Duration>,
 }
@@ -99,7 +98,9 @@ impl Apply {
         if self.atomic {
             return Box::pin(self.run_atomic(session, &manifests, (&pruned, visited), streams)).await;
         }
-        let (baseline, mut written) = (Box::pin(self.baseline(session, &manifests)).await?, Vec::new());
+        if self.deletion_flags.wait && !self.prune_flags.prune && !self.deletion_flags.force {
+            session.warn("--wait has no effect here: add --atomic to wait until the release works".to_owned());
+        }
         let (mut failures, mut printed) = (Failures::default(), Vec::new());
         let mut definitions = NewDefinitions::default();
         for manifest in &manifests {
@@ -112,7 +113,6 @@ impl Apply {
             let applied = self.apply(session, manifest, streams).await;
             if let Ok(applied) = &applied {
                 visited.uids.insert(envelope::metadata(&applied.object.raw)?.uid);
-                written.extend(wait::awaited(manifest, applied.done));
             }
             match applied {
                 Ok(applied) if self.print_flags.output.is_some() => printed.push((manifest.info, applied)),
@@ -129,9 +129,6 @@ impl Apply {
         }
         // An object that could not be applied is not visited: after a failure nothing is pruned.
         failures.into_result()?;
-        if let Some(baseline) = baseline {
-            return Box::pin(self.wait(session, &baseline, &written, streams)).await;
-        }
         self.prune(session, &pruned, &visited, streams).await
     }
 
@@ -147,8 +144,8 @@ impl Apply {
                 "--atomic cannot be used with --force, --subresource or --dry-run=client",
             ),
             (
-                self.stable_for.is_some() && !self.waits_for_workloads(),
-                "--stable-for requires --wait, and with --prune also --atomic; it cannot be used with --force",
+                self.stable_for.is_some() && !(self.atomic && self.deletion_flags.wait),
+                "--stable-for requires --atomic and --wait",
             ),
             (force && server_side, "--force cannot be used with --server-side"),
             (force && self.write_flags.dry_run == DryRun::Server, "--dry-run=server cannot be used with --force"),

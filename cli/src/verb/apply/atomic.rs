@@ -34,11 +34,13 @@ impl Apply {
     ) -> anyhow::Result<()> {
         let planned = self.plan_writes(session, manifests, (pruned, &visited)).await?;
         let namespace = visited.namespaces.into_iter().find(|name| !name.is_empty()).unwrap_or_default();
+        let defaults = Options::default();
         let options = Options {
+            timeout: Some(self.deletion_flags.timeout).filter(|timeout| !timeout.is_zero()).unwrap_or(defaults.timeout),
+            stable_for: self.stable_for.unwrap_or(defaults.stable_for),
             program: PROGRAM,
             // Separates the release from its rollback, which uses the session of the process.
             session: Some(format!("{:016x}", rand::random::<u64>())),
-            ..self.wait_options()
         };
         let mut release = Release {
             apply: self,

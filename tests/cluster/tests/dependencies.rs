@@ -16,6 +16,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kit", &["process-runtime"]),
     ("http-client", &["process-runtime"]),
     ("ipvs-rs", &[]),
+    ("volume-protocol", &[]),
+    ("volume-replica", &["files", "volume-protocol"]),
     ("files", &[]),
     ("fuzzing", &[]),
     ("budgets", &[]),

@@ -42,7 +42,10 @@ pub enum Image {
     Missing,
     /// It has no replication metadata.
     Plain,
-    Copy { id: CopyId, usable: bool },
+    Copy {
+        id: CopyId,
+        usable: bool,
+    },
 }
 
 /// The kernel's state.
@@ -117,6 +120,7 @@ pub struct Machine {
     frozen_at: Option<Duration>,
     disk_failed_at: Option<Duration>,
     connects: u32,
+    asked_to_join: bool,
     users_killed: bool,
     grown_bytes: u64,
 }
@@ -131,6 +135,7 @@ impl Machine {
             frozen_at: None,
             disk_failed_at: None,
             connects: 0,
+            asked_to_join: false,
             users_killed: false,
             grown_bytes: 0,
         }
@@ -153,7 +158,9 @@ impl Machine {
             Action::Connect | Action::ConnectDiscarding => {
                 self.connects = self.connects.saturating_add(1);
                 self.disconnected_at = Some(now);
+                self.asked_to_join = false;
             }
+            Action::Write(next) => self.asked_to_join = next.peer_ready,
             Action::Attach(_) => (self.connects, self.grown_bytes) = (0, 0),
             Action::Grow(bytes) => self.grown_bytes = *bytes,
             _ => {}
@@ -165,12 +172,22 @@ impl Machine {
         self.now = now;
         let device = match observation {
             Observation::Up(device) => device,
-            Observation::Down(image) => return record.map_or(wait(Wait::Store), |record| self.bring_up(record, *image)),
+            Observation::Down(image) => {
+                return record.map_or(wait(Wait::Store), |record| self.bring_up(record, *image));
+            }
         };
         self.observe(device, now);
         if device.frozen && !self.users_killed && self.remaining(self.frozen_at, self.timeouts.frozen).is_none() {
             self.users_killed = true;
             return act([Action::KillUsers]).because(Wait::Store);
+        }
+        // The kernel keeps acknowledging writes when the secondary's disk fails. A disconnect freezes it until the claim.
+        let secondary_failed = match device.role {
+            Role::Primary => device.peer_disk == Disk::Diskless,
+            Role::Secondary => device.disk == Disk::Diskless && record.is_none(),
+        };
+        if secondary_failed && device.connection != Connection::StandAlone {
+            return act([Action::Disconnect]).because(Wait::Store);
         }
         let Some(record) = record else {
             return Plan { mountable: device.is_serving(), ..wait(Wait::Store) };
@@ -215,7 +232,9 @@ impl Machine {
                 act([Action::Disconnect])
             }
             Connection::Connected => self.as_connected_owner(record, device),
-            _ if matches!(record.state, State::New | State::Alone | State::Forced) => self.as_sole_owner(record, device),
+            _ if matches!(record.state, State::New | State::Alone | State::Forced) => {
+                self.as_sole_owner(record, device)
+            }
             _ => self.as_disconnected_owner(record, device),
         }
     }
@@ -301,11 +320,18 @@ impl Machine {
                 None => self.claim(record, device),
             },
             (Connection::Connecting, _) => wait(Wait::PossiblyStale),
-            (Connection::StandAlone, state) => {
-                // Only `Alone` proves that no write that this copy has in addition was acknowledged.
-                let connect = if state == State::Alone { Action::ConnectDiscarding } else { Action::Connect };
-                self.connect(record.with_peer_ready(), connect).because(Wait::PossiblyStale)
-            }
+            (Connection::StandAlone, _) => self.rejoin(record).because(Wait::PossiblyStale),
+        }
+    }
+
+    /// The peer connects only once the owner has dropped its old connection, on which it may be frozen.
+    fn rejoin(&self, record: &Record) -> Plan {
+        match (record.state, self.asked_to_join, record.peer_ready) {
+            // Only `Alone` proves that none of this copy's additional writes was acknowledged.
+            (State::Alone, ..) => self.connect(record.with_peer_ready(), Action::ConnectDiscarding),
+            (State::Paired, ..) | (_, false, _) => act([Action::Write(record.with_peer_ready())]),
+            (_, true, true) => Plan::default(),
+            (_, true, false) => self.connect(record.touched(), Action::Connect),
         }
     }
 

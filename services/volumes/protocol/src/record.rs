@@ -29,7 +29,7 @@ pub struct Record {
     pub peer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_copy: Option<CopyId>,
-    /// The peer is listening, and the owner must make a new connection: an existing one may be half-open.
+    /// The peer wants to join. The owner must make a new connection, since an existing one may be half-open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub peer_ready: bool,
     /// The owner should hand the volume to the peer once it is `Paired` and unused.
@@ -179,7 +179,12 @@ impl Record {
 
     /// A restore of the store: keeps the copies, and forgets which is newer.
     pub fn restored(&self, epoch: &str) -> Self {
-        Self { epoch: epoch.to_owned(), switchover: false, peer_ready: self.peer.is_some(), ..self.entering(State::Restored) }
+        Self {
+            epoch: epoch.to_owned(),
+            switchover: false,
+            peer_ready: self.peer.is_some(),
+            ..self.entering(State::Restored)
+        }
     }
 
     /// Checks what holds for every record.
@@ -224,7 +229,9 @@ impl Record {
             || *next == self.claimed(&self.owner)
             || match self.state {
                 State::Alone => self.peer_ready && *next == self.joining(),
-                State::Joining | State::Restored => *next == if self.peer_ready { self.joining() } else { self.paired() },
+                State::Joining | State::Restored => {
+                    *next == if self.peer_ready { self.joining() } else { self.paired() }
+                }
                 State::Paired => *next == self.joining() || *next == self.handed_over(),
                 State::New | State::Forced => false,
             }
@@ -269,7 +276,8 @@ impl CopyId {
     /// FNV-1a, reduced to a positive number that JavaScript reads exactly. API servers of all versions must agree on it.
     fn derive(epoch: &str, counter: u64) -> Self {
         let bytes = counter.to_le_bytes().into_iter().chain(epoch.bytes());
-        let hash = bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+        let hash =
+            bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
         Self((hash >> 12) + 1)
     }
 }

@@ -38,7 +38,7 @@ pub async fn check() -> Result<(), Unavailable> {
         return Err(Unavailable::InUse(file.display().to_string()));
     }
     match kernel::version() {
-        None => command::run("modprobe", &["-n", "drbd"], limit).await.map(drop).map_err(|_| Unavailable::Module),
+        None => command::run("modprobe", &["-D", "drbd"], limit).await.map(drop).map_err(|_| Unavailable::Module),
         Some(version) if !version.starts_with("8.4.") => Err(Unavailable::Version(version)),
         Some(_) => match resource::list(limit).await?.foreign.first() {
             Some(name) => Err(Unavailable::InUse(format!("resource {name}"))),

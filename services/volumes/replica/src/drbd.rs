@@ -46,7 +46,14 @@ impl Drbd {
 
     /// Starts the only task of `volume`, on the node named `node`. It takes over a device that is already up.
     pub fn start(&self, volume: &str, node: &str, host: Arc<dyn Host>) -> Replica {
-        Replica::spawn(volume.to_owned(), node.to_owned(), host, self.handler.clone(), self.timeouts, self.events.clone())
+        Replica::spawn(
+            volume.to_owned(),
+            node.to_owned(),
+            host,
+            self.handler.clone(),
+            self.timeouts,
+            self.events.clone(),
+        )
     }
 
     /// The volumes whose devices are up.

@@ -30,7 +30,11 @@ impl Error {
 }
 
 /// Runs `work` with a deadline. `operation` is a verb phrase.
-pub async fn within<T>(limit: Duration, operation: &str, work: impl Future<Output = io::Result<T>>) -> Result<T, Error> {
+pub async fn within<T>(
+    limit: Duration,
+    operation: &str,
+    work: impl Future<Output = io::Result<T>>,
+) -> Result<T, Error> {
     let result = tokio::time::timeout(limit, work).await;
     result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(Error::io(operation))
 }

@@ -70,7 +70,10 @@ impl<'a> Executor<'a> {
         match action {
             Action::Write(next) => {
                 let swap = self.host.swap_record(record?, next);
-                within(self.timeouts.store, "write the replication record", swap).await?.then_some(()).ok_or(Error::Conflict)
+                within(self.timeouts.store, "write the replication record", swap)
+                    .await?
+                    .then_some(())
+                    .ok_or(Error::Conflict)
             }
             Action::Initialize(copy) => self.initialize(record?, *copy).await,
             Action::Relabel(copy) => self.metadata(record?).await?.label(*copy).await,
@@ -87,9 +90,10 @@ impl<'a> Executor<'a> {
             Action::KillUsers => within(limit, "kill the volume's users", self.host.kill_users()).await,
             Action::Detach => self.resource()?.detach(limit).await,
             // The deadline is short because the device can freeze meanwhile, and only this task resumes it.
-            Action::Unmount => {
-                within(self.timeouts.detect, "unmount the volume", self.host.unmount()).await?.then_some(()).ok_or(Error::Mounted)
-            }
+            Action::Unmount => within(self.timeouts.detect, "unmount the volume", self.host.unmount())
+                .await?
+                .then_some(())
+                .ok_or(Error::Mounted),
             Action::Down => self.resource()?.down(limit).await.map(|()| self.resource = None),
             Action::Grow(capacity_bytes) => self.grow(*capacity_bytes).await,
         }

@@ -26,7 +26,8 @@ pub fn read(resource: &Resource) -> Result<Reading, Error> {
         return Ok(Reading { device: blank, size_bytes: 0, resync_percent: None });
     };
     let text = fs::read_to_string("/proc/drbd").map_err(Error::io("read /proc/drbd"))?;
-    let sectors = fs::read_to_string(format!("/sys/block/drbd{minor}/size")).map_err(Error::io("read the device's size"))?;
+    let sectors =
+        fs::read_to_string(format!("/sys/block/drbd{minor}/size")).map_err(Error::io("read the device's size"))?;
     let reading = sectors.trim().parse::<u64>().ok().and_then(|sectors| parse(&text, minor, blank, sectors * 512));
     reading.ok_or(Error::Output { origin: "/proc/drbd", text })
 }
@@ -38,8 +39,8 @@ fn parse(text: &str, minor: u16, blank: Device, size_bytes: u64) -> Option<Readi
     let connection = match field(line, "cs:")? {
         "Unconfigured" => return Some(Reading { device: blank, size_bytes, resync_percent: None }),
         "StandAlone" => Connection::StandAlone,
-        "Disconnecting" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError" | "TearDown"
-        | "WFConnection" | "WFReportParams" => Connection::Connecting,
+        "Disconnecting" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError"
+        | "TearDown" | "WFConnection" | "WFReportParams" => Connection::Connecting,
         _ => Connection::Connected,
     };
     let (roles, disks) = (field(line, "ro:")?.split_once('/')?, field(line, "ds:")?.split_once('/')?);
@@ -53,7 +54,8 @@ fn parse(text: &str, minor: u16, blank: Device, size_bytes: u64) -> Option<Readi
         ..blank
     };
     let missing_kib: u64 = field(lines.next()?, "oos:")?.parse().ok()?;
-    let resyncing = connection == Connection::Connected && [device.disk, device.peer_disk].contains(&Disk::Inconsistent);
+    let resyncing =
+        connection == Connection::Connected && [device.disk, device.peer_disk].contains(&Disk::Inconsistent);
     let missing_percent = (missing_kib * 1024 * 100).div_ceil(size_bytes.max(1)).clamp(1, 100) as u8;
     Some(Reading { device, size_bytes, resync_percent: resyncing.then_some(100 - missing_percent) })
 }
@@ -100,6 +102,9 @@ mod tests {
         assert_eq!(read(1), Some((Device { role: Role::Primary, disk: Disk::UpToDate, frozen: true, ..blank }, None)));
         assert_eq!(read(2), None);
         let connected = Device { connection: Connection::Connected, peer_role: Role::Primary, ..blank };
-        assert_eq!(read(12), Some((Device { disk: Disk::Inconsistent, peer_disk: Disk::UpToDate, ..connected }, Some(75))));
+        assert_eq!(
+            read(12),
+            Some((Device { disk: Disk::Inconsistent, peer_disk: Disk::UpToDate, ..connected }, Some(75)))
+        );
     }
 }

@@ -37,7 +37,8 @@ impl Metadata {
     /// Writes metadata that asks for a full resync. The image counts as plain until it is labeled.
     pub async fn create(&self) -> Result<(), Error> {
         forget_size(self.minor);
-        self.run(&["create-md"]).await.map(drop)
+        // Without the option, requests are split into 4 KiB until the first connection.
+        self.run(&["create-md", "--peer-max-bio-size=1048576"]).await.map(drop)
     }
 
     /// Starts a data generation, and sets the flags "consistent" and "was up to date".

@@ -236,18 +236,20 @@ impl Task<'_> {
     fn publish(&self, plan: &Plan) {
         let minor = self.executor.minor().filter(|_| plan.mountable);
         self.device.send_replace(minor.map(|minor| format!("/dev/drbd{minor}").into()));
-        let kernel = self.reading.map_or_else(Status::default, |Reading { device, size_bytes, resync_percent }| Status {
-            role: device.role,
-            connection: device.connection,
-            disk: device.disk,
-            peer_disk: device.peer_disk,
-            frozen: device.frozen,
-            device_bytes: size_bytes,
-            resync_percent,
-            ..Status::default()
-        });
+        let kernel =
+            self.reading.map_or_else(Status::default, |Reading { device, size_bytes, resync_percent }| Status {
+                role: device.role,
+                connection: device.connection,
+                disk: device.disk,
+                peer_disk: device.peer_disk,
+                frozen: device.frozen,
+                device_bytes: size_bytes,
+                resync_percent,
+                ..Status::default()
+            });
         self.status.send_if_modified(|status| {
-            let next = Status { mountable: plan.mountable, waiting: plan.waiting, error: status.error.clone(), ..kernel };
+            let next =
+                Status { mountable: plan.mountable, waiting: plan.waiting, error: status.error.clone(), ..kernel };
             std::mem::replace(status, next) != *status
         });
     }

@@ -70,11 +70,19 @@ impl Resource {
         drbdsetup(&[&[verb, &minor], options].concat(), limit).await.map(drop)
     }
 
-    pub async fn connect(&mut self, link: Link, port: u16, pairing: u64, options: &[&str], timeouts: &Timeouts) -> Result<(), Error> {
+    pub async fn connect(
+        &mut self,
+        link: Link,
+        port: u16,
+        pairing: u64,
+        options: &[&str],
+        timeouts: &Timeouts,
+    ) -> Result<(), Error> {
         let [local, remote] = [link.local, link.remote].map(|address| endpoint(address, port));
-        // The kernel sends a ping after an idle interval in seconds, and waits for the answer in tenths of a second.
-        let interval = (timeouts.detect.as_secs() / 2).clamp(1, 120);
-        let answer = (timeouts.detect.saturating_sub(Duration::from_secs(interval)).as_millis() / 100).clamp(5, 300);
+        // The kernel pings after up to two idle intervals (in seconds), and waits for the answer (in tenths).
+        let interval = (timeouts.detect.as_secs() / 6).clamp(1, 120);
+        let answer =
+            (timeouts.detect.saturating_sub(Duration::from_secs(2 * interval)).as_millis() / 100).clamp(5, 300);
         let arguments = [
             "connect",
             &self.name(),

@@ -1,0 +1,5 @@
+mod cluster;
+mod kernel;
+mod record;
+mod scenarios;
+mod search;

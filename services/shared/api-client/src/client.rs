@@ -17,8 +17,8 @@ use proto::{
         },
         node::v1::{
             network_client::NetworkClient, node_client::NodeClient, node_history_client::NodeHistoryClient,
-            traffic_client::TrafficClient,
-            volume_directories_client::VolumeDirectoriesClient, volume_moves_client::VolumeMovesClient,
+            traffic_client::TrafficClient, volume_directories_client::VolumeDirectoriesClient,
+            volume_moves_client::VolumeMovesClient,
         },
     },
     k8s::{

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The number of replicated volumes that a cluster can have. [`Record::index`] is less than this.
 pub const INDEX_COUNT: u16 = 1000;
 /// The TCP port of the volume with index 0.
-pub const FIRST_PORT: u16 = 7700;
+pub const FIRST_PORT: u16 = 23_000;
 
 /// Says which copy of a volume may be written. It changes only by compare-and-swap.
 ///

@@ -8,6 +8,7 @@ use std::{
 };
 
 use nix::mount::MsFlags;
+use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
 use tracing::warn;
 
 use crate::{
@@ -25,11 +26,14 @@ pub(crate) const SNAPSHOTS: &str = ".snapshots";
 
 /// DRBD's superblock is the last block of its backing device.
 const SUPERBLOCK_BYTES: u64 = 4096;
+const DEVICE_UUID_OFFSET: u64 = 40;
 const MAGIC_OFFSET: u64 = 60;
 /// The fourth byte depends on the version.
 const MAGIC: [u8; 3] = [0x83, 0x74, 0x02];
 /// In the last byte of the flags, which precede the magic number.
 const CONSISTENT: u8 = 1;
+/// An extended attribute. Its value is the copy's id, so new metadata invalidates it.
+const FINAL: &str = "trusted.forestay.final";
 
 /// An image file. Operations on one image take turns. Dropping the value changes nothing.
 #[derive(Clone, Debug)]
@@ -171,6 +175,32 @@ impl Image {
         let (file, mut magic) = (File::open(&self.path)?, [0_u8; 3]);
         file.read_exact_at(&mut magic, file.metadata()?.len().saturating_sub(SUPERBLOCK_BYTES) + MAGIC_OFFSET)?;
         Ok(magic == MAGIC)
+    }
+
+    /// The identity in DRBD's metadata. None until the image is labeled as a copy.
+    pub fn copy_id(&self) -> io::Result<Option<u64>> {
+        let (file, mut id) = (File::open(&self.path)?, [0_u8; 8]);
+        file.read_exact_at(&mut id, file.metadata()?.len().saturating_sub(SUPERBLOCK_BYTES) + DEVICE_UUID_OFFSET)?;
+        let id = u64::from_be_bytes(id);
+        Ok((id != 0 && self.is_replica()?).then_some(id))
+    }
+
+    /// Whether this copy had every acknowledged write when its volume was deleted.
+    pub fn is_final(&self) -> io::Result<bool> {
+        let mut id = [0_u8; 8];
+        let is_marked = getxattr(self.path.as_path(), FINAL, &mut id).is_ok();
+        Ok(is_marked && self.copy_id()? == Some(u64::from_be_bytes(id)))
+    }
+
+    /// Sets [`Self::is_final`] durably. Does nothing to a plain image.
+    pub fn set_final(&self, is_final: bool) -> io::Result<()> {
+        let file = File::open(&self.path)?;
+        match (self.copy_id()?, self.is_final()?, is_final) {
+            (Some(id), false, true) => fsetxattr(&file, FINAL, &id.to_be_bytes(), XattrFlags::empty())?,
+            (_, true, false) => fremovexattr(&file, FINAL)?,
+            _ => return Ok(()),
+        }
+        file.sync_all()
     }
 
     /// Turns a former replica into a plain image. Does nothing to other images.

@@ -12,6 +12,7 @@ use proto::{Kind, k8s::core::v1::PersistentVolume};
 use super::{ClaimedVolumes, Prepared};
 use crate::{
     local_folder,
+    replicas::reuse,
     volume_data::images::{self, Reservation},
 };
 
@@ -29,9 +30,13 @@ impl ClaimedVolumes {
             let files = self.mount_replica(&name).await?;
             return Ok(Prepared { replica: Some(name), ..Prepared::files(files, read_only) });
         }
-        let entry = local_folder::ensure(&self.client, volume, &self.folders).await?;
+        let entry = local_folder::ensure(&self.client, volume.clone(), &self.folders).await?;
         let image = layout.is_image().then(|| entry.clone());
-        let files = tasks::blocking(move || images::prepare(&entry, layout, reservation)).await??;
+        let files = tasks::blocking(move || {
+            reuse::check(&entry, &volume)?;
+            images::prepare(&entry, layout, reservation)
+        })
+        .await??;
         Ok(Prepared { image, ..Prepared::files(files, read_only) })
     }
 

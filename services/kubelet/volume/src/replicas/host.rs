@@ -13,6 +13,7 @@ use volume_replica::{Backing, Host, Link};
 use super::{
     links::Links,
     location::Location,
+    reuse,
     store::{self, Reconnect},
 };
 use crate::{
@@ -83,15 +84,27 @@ impl Host for CopyHost {
     async fn open_image(&self) -> io::Result<Option<Backing>> {
         let first =
             self.last_read().filter(|(record, ..)| record.state == State::New && record.owner == self.data.node);
+        let is_first = first.is_some();
         if let Some((record, volume, client)) = first {
-            let ensured = local_folder::ensure(&client, volume, &self.data.root).await;
+            let ensured = local_folder::ensure(&client, volume.clone(), &self.data.root).await;
             let (entry, reservation) = (ensured.map_err(io::Error::other)?, self.reservation(record.size_bytes));
-            blocking(move || images::prepare_first_copy(&entry, reservation).map_err(with_causes)).await?;
+            blocking(move || {
+                reuse::check(&entry, &volume)?;
+                images::prepare_first_copy(&entry, reservation).map_err(with_causes)
+            })
+            .await?;
         } else if self.image().is_err() {
             self.data.catch_up().await.map_err(with_causes)?;
         }
         let Ok(image) = self.image() else { return Ok(None) };
-        blocking(move || Ok(Some(Backing { device: image.attach()?, capacity_bytes: image.capacity()? }))).await
+        blocking(move || {
+            if !is_first {
+                // A restore of the store may have brought its deleted volume back.
+                image.set_final(false)?;
+            }
+            Ok(Some(Backing { device: image.attach()?, capacity_bytes: image.capacity()? }))
+        })
+        .await
     }
 
     async fn create_image(&self, capacity_bytes: u64) -> io::Result<()> {

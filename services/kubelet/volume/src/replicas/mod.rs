@@ -5,6 +5,7 @@ mod host;
 mod links;
 mod location;
 mod member;
+pub(crate) mod reuse;
 mod store;
 mod supervisor;
 

@@ -26,9 +26,13 @@ use super::{
     links::Links,
     location::{self, Location},
     member::Member,
+    reuse,
     store::Reconnect,
 };
-use crate::{blocking, volume_data::VolumeData};
+use crate::{
+    blocking,
+    volume_data::{VolumeData, is_released},
+};
 
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(5);
@@ -256,11 +260,21 @@ impl Replicas {
         let volume = &member.host.name;
         if !member.is_stopped() {
             // During a failover, the volume is briefly in neither cache.
-            if self.data.owned_and_second_copies().await?.iter().any(|listed| self.wants(member, listed)) {
+            let volumes = self.data.owned_and_second_copies().await?;
+            if volumes.iter().any(|listed| self.wants(member, listed)) {
                 return Ok(());
             }
             info!(volume, "stopping a replica that its volume no longer needs");
             member.replica.stop().await;
+            // No node changes the record of a released volume.
+            let released = volumes.iter().find(|listed| listed.meta().name == *volume && is_released(listed));
+            let (record, disk) = (released.and_then(volume_record::read), member.replica.status().disk);
+            if record.is_some_and(|record| reuse::is_current(&record, &self.data.node, disk))
+                && let Ok(image) = member.host.image()
+                && let Err(error) = blocking(move || image.set_final(true)).await
+            {
+                warn!(volume, %error, "cannot mark a copy as current; an undo will wait for an administrator");
+            }
         }
         self.drbd.get().context("DRBD is not set up")?.remove(volume, &*member.host).await?;
         if let Ok(image) = member.host.image() {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use objects::volume::Layout;
+use proto::{Kind, k8s::core::v1::PersistentVolume};
 use volume_image::Image;
 
 use super::{
@@ -143,4 +144,27 @@ fn second_copy_keeps_former_files_as_one_orphan() {
         images::allocate_second_copy(&node.entry, SMALL).unwrap();
         assert_eq!(list(&node.root).unwrap().len(), 2);
     }
+}
+
+#[test]
+fn former_replica_waits_unless_it_is_final_or_accepted() {
+    let Some(node) = testbed() else { return };
+    let (image, mut volume) = (images::convert(&node.entry, SMALL).unwrap(), PersistentVolume::default());
+    let check = |volume: &PersistentVolume| crate::replicas::reuse::check(&node.entry, volume);
+    check(&volume).unwrap();
+    let (file, superblock) = (fs::File::options().write(true).open(&node.entry).unwrap(), (17_u64 << 20) - 4096);
+    file.write_all_at(&0x8374_026b_u32.to_be_bytes(), superblock + 60).unwrap();
+    file.write_all_at(&10_u64.to_be_bytes(), superblock + 40).unwrap();
+    assert!(check(&volume).unwrap_err().to_string().ends_with("forestay.dev/accept-copy=a"));
+    for is_final in [true, false] {
+        image.set_final(is_final).unwrap();
+        assert_eq!(check(&volume).is_ok(), is_final);
+    }
+    volume.meta_mut().annotations.insert("forestay.dev/accept-copy".into(), "a".into());
+    check(&volume).unwrap();
+
+    // Neither applies to a later copy in the same file.
+    image.set_final(true).unwrap();
+    file.write_all_at(&11_u64.to_be_bytes(), superblock + 40).unwrap();
+    check(&volume).unwrap_err();
 }

@@ -168,3 +168,10 @@ fn former_replica_waits_unless_it_is_final_or_accepted() {
     file.write_all_at(&11_u64.to_be_bytes(), superblock + 40).unwrap();
     check(&volume).unwrap_err();
 }
+
+#[test]
+fn first_copy_is_never_larger_than_the_second() {
+    let Some(node) = testbed() else { return };
+    images::prepare_first_copy(&node.entry, Reservation { capacity_bytes: 20_000_000, ..SMALL }).unwrap();
+    assert!(images::prepare_first_copy(&node.entry, SMALL).unwrap_err().to_string().ends_with("request to 20Mi"));
+}

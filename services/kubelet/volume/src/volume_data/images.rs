@@ -20,7 +20,7 @@ use objects::volume::{Layout, moves::Stage};
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use tracing::warn;
-use volume_image::{FILES, Image};
+use volume_image::{FILES, Image, file_bytes};
 
 use super::{
     copy::{Pass, Receiver, Sender},
@@ -90,10 +90,17 @@ pub fn prepare(entry: &Path, layout: Layout, reservation: Reservation) -> Result
     }
 }
 
-/// Makes an entry an unmounted image of at least this size, from which replication can start.
+/// Makes an entry an unmounted image of this size, from which replication can start.
 pub(crate) fn prepare_first_copy(entry: &Path, reservation: Reservation) -> Result<()> {
     let image = convert(entry, reservation)?;
-    if image.capacity()? < reservation.capacity_bytes {
+    let capacity = image.capacity()?;
+    // The second copy gets the volume's size, and must hold the whole file system.
+    ensure!(
+        file_bytes(capacity) <= file_bytes(reservation.capacity_bytes),
+        "the volume's image is larger than its claim: increase the claim's request to {}Mi",
+        capacity >> 20
+    );
+    if capacity < reservation.capacity_bytes {
         image.erase_replica_metadata()?;
         grow(entry, reservation)?;
     }

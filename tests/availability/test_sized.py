@@ -70,3 +70,4 @@ def test_sized_volume_keeps_its_files(single: Site) -> None:
     run(f"stay undo pvc/{CLAIM} --yes")
     scale(site, 1)
     assert_sized_with(site, checksum)
+    assert [volume["spec"]["storageClassName"] for volume in site.get("pv")["items"]] == ["sized"]

@@ -82,6 +82,8 @@ pub fn provision(
     if let Some(why) = unsupported(claim, class) {
         return fail(why);
     }
+    let converted = converted_class(claim, class);
+    let class = converted.as_ref().unwrap_or(class);
     let site = match claim.meta().annotations.get(SELECTED_NODE) {
         Some(selected) => match sites.first() {
             // Only this node has the files of the deleted volume, and they need no more space.
@@ -121,6 +123,18 @@ pub fn provision(
         ("ProvisioningSucceeded", "Successfully provisioned volume {name} {remark}"),
         ("ProvisioningFailed", "Failed to provision a volume {remark}: {error}"),
     )]
+}
+
+/// The class to which the volume of an undone claim had been converted.
+fn converted_class(claim: &PersistentVolumeClaim, class: &StorageClass) -> Option<StorageClass> {
+    let annotations = &claim.meta().annotations;
+    let provisioner = annotations.get(volume_record::RESTORE_PROVISIONER)?;
+    let layout = Layout::of_provisioner(provisioner)?;
+    (annotations.contains_key(RESTORE_VOLUME) && *provisioner != class.provisioner).then(|| {
+        let mut converted = StorageClass { provisioner: provisioner.clone(), ..class.clone() };
+        layout.class().clone_into(&mut converted.meta_mut().name);
+        converted
+    })
 }
 
 /// An external provisioner watches for claims that name it.

@@ -17,6 +17,9 @@ use proto::{
 };
 pub use volume_protocol::{CopyId, INDEX_COUNT, Record, Refusal, State, Writer};
 
+/// An annotation of an undone claim: the provisioner of its deleted image, which a conversion may have changed.
+pub const RESTORE_PROVISIONER: &str = "forestay.dev/restore-provisioner";
+
 /// `None` if the volume is not replicated, has no record yet, or has one that this version cannot read.
 pub fn read(volume: &PersistentVolume) -> Option<Record> {
     serde_json::from_str(text(volume)?).ok()

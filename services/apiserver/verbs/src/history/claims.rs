@@ -6,10 +6,14 @@ use apiserver_request::{
     status_error::{Result, StatusError},
 };
 use apiserver_storage::history::ObjectKey;
-use objects::{annotation::RESTORE_VOLUME, volume::local};
+use objects::{
+    annotation::RESTORE_VOLUME,
+    volume::{Layout, local},
+};
 use prost::Message;
 use proto::k8s::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::Value;
+use volume_record::RESTORE_PROVISIONER;
 
 use super::{
     lineage::Visibility,
@@ -41,7 +45,10 @@ impl Api {
         let Some(name) = new.as_kind::<PersistentVolumeClaim>().and(meta.annotations.get(RESTORE_VOLUME)) else {
             return Ok(());
         };
-        if old.and_then(|old| old.meta().annotations.get(RESTORE_VOLUME)) == Some(name) {
+        let provisioner = meta.annotations.get(RESTORE_PROVISIONER);
+        let [old_name, old_provisioner] =
+            [RESTORE_VOLUME, RESTORE_PROVISIONER].map(|key| old.and_then(|old| old.meta().annotations.get(key)));
+        if old_name == Some(name) && (provisioner.is_none() || provisioner == old_provisioner) {
             return Ok(());
         }
         let claim = ObjectKey::new(&meta.namespace, "", "persistentvolumeclaims", &meta.name);
@@ -50,7 +57,10 @@ impl Api {
         if visibility.is_cluster_wide(&claim).await {
             return Ok(());
         }
-        if let Some((volume, _)) = self.last_state_of_volume(name, revision).await? {
+        // Another provisioner would bypass the quota of its class.
+        if let Some((volume, _)) = self.last_state_of_volume(name, revision).await?
+            && provisioner.is_none_or(|wanted| wanted == Layout::of(&volume).provisioner())
+        {
             let rows = visibility.filter(self.rows_of(&claim, revision).await?).await?;
             let mut records = self.objects.history_records(&rows);
             while let Some((row, record)) = records.next().await? {
@@ -89,7 +99,8 @@ impl Api {
             (false, Some(node)) if was_bound(&volume, claim) => {
                 let mut names = self.later_directories(key, name, revision).await?;
                 names.extend(local::directory(&volume).map(str::to_owned));
-                Volume::Folder { node: node.to_owned(), files: listings.find(self, node, &names, exists).await }
+                let files = listings.find(self, node, &names, exists).await;
+                Volume::Folder { node: node.to_owned(), files, layout: Layout::of(&volume) }
             }
             (false, _) => Volume::Lost,
         }))

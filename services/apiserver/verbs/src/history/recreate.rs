@@ -1,9 +1,10 @@
 //! What has to differ when a deleted object is created again. Pure.
 
 use apiserver_storage::history::ObjectKey;
-use objects::{annotation, label};
+use objects::{annotation, label, volume::Layout};
 use proto::forestay::api::v1::{KeptFiles, Target};
 use serde_json::Value;
+use volume_record::RESTORE_PROVISIONER;
 
 use super::{difference::remove_annotations, node_files::Files};
 
@@ -71,6 +72,7 @@ pub enum Volume {
     Folder {
         node: String,
         files: Files,
+        layout: Layout,
     },
     Lost,
 }
@@ -88,8 +90,8 @@ impl Volume {
 
     pub fn kept_files(&self, claim: Target) -> Option<KeptFiles> {
         let (node, until, unverified) = match self {
-            Self::Folder { node, files: Files::Kept(until) } => (node, *until, false),
-            Self::Folder { node, files: Files::Unreachable } => (node, None, true),
+            Self::Folder { node, files: Files::Kept(until), .. } => (node, *until, false),
+            Self::Folder { node, files: Files::Unreachable, .. } => (node, None, true),
             _ => return None,
         };
         Some(KeptFiles { target: Some(claim), node: node.clone(), until, unverified })
@@ -106,6 +108,7 @@ pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
             annotation::BOUND_BY_CONTROLLER,
             annotation::SELECTED_NODE,
             annotation::RESTORE_VOLUME,
+            RESTORE_PROVISIONER,
         ],
     );
     if !matches!(volume, Volume::Retained) {
@@ -115,13 +118,16 @@ pub fn unbind(claim: &mut Value, volume: &Volume) -> String {
         Volume::Retained => format!(
             "will wait for its retained volume: run kubectl patch pv {name} --type json -p '[{{\"op\":\"remove\",\"path\":\"/spec/claimRef/uid\"}}]'"
         ),
-        Volume::Folder { node, files: Files::Gone } => {
+        Volume::Folder { node, files: Files::Gone, .. } => {
             format!("gets an empty volume: its files are gone from node {node}, and only a backup can restore them")
         }
-        Volume::Folder { node, files } => {
+        Volume::Folder { node, files, layout } => {
             let annotations = &mut claim["metadata"]["annotations"];
             annotations[annotation::SELECTED_NODE] = node.as_str().into();
             annotations[annotation::RESTORE_VOLUME] = name.into();
+            if layout.is_image() {
+                annotations[RESTORE_PROVISIONER] = layout.provisioner().into();
+            }
             match files {
                 Files::Kept(_) => format!("gets its files back from node {node}"),
                 Files::Displaced => format!(

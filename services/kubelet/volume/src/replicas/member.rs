@@ -8,7 +8,7 @@ use proto::k8s::core::v1::PersistentVolume;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use volume_image::Image;
-use volume_protocol::{Disk, Status};
+use volume_protocol::{Connection, Disk, Status};
 use volume_replica::Replica;
 
 use super::host::CopyHost;
@@ -34,6 +34,11 @@ impl Member {
 
     pub fn is_stopped(&self) -> bool {
         self.replica.watch().has_changed().is_err()
+    }
+
+    pub async fn until_disconnected(&self) {
+        let mut changes = self.replica.watch();
+        while self.replica.status().connection == Connection::Connected && changes.changed().await.is_ok() {}
     }
 
     /// Fails with the reason unless pods may use the copy.

@@ -16,7 +16,7 @@ use proto::{
 };
 use tokio::{
     sync::{Notify, OnceCell, watch},
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tracing::{info, warn};
 use volume_replica::{Drbd, Status, Timeouts};
@@ -36,6 +36,7 @@ use crate::{
 
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The copies of one node. Maps are keyed by the name of the PersistentVolume.
 pub struct Replicas {
@@ -264,10 +265,14 @@ impl Replicas {
             if volumes.iter().any(|listed| self.wants(member, listed)) {
                 return Ok(());
             }
-            info!(volume, "stopping a replica that its volume no longer needs");
-            member.replica.stop().await;
             // No node changes the record of a released volume.
             let released = volumes.iter().find(|listed| listed.meta().name == *volume && is_released(listed));
+            if released.and_then(local::peer) == Some(self.data.node.as_str()) {
+                // Leaving first would freeze the primary, which then could not flush the files that an undo restores.
+                let _ = timeout(FLUSH_TIMEOUT, member.until_disconnected()).await;
+            }
+            info!(volume, "stopping a replica that its volume no longer needs");
+            member.replica.stop().await;
             let (record, disk) = (released.and_then(volume_record::read), member.replica.status().disk);
             if record.is_some_and(|record| reuse::is_current(&record, &self.data.node, disk))
                 && let Ok(image) = member.host.image()

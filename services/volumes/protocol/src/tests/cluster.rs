@@ -153,6 +153,9 @@ impl Cluster {
                 device.connection = Connection::StandAlone;
                 plan = process.machine.plan(process.record.as_ref(), &observation, self.now);
             }
+            (Some(Rule::WriteBeforeConnect), [Action::Write(next)], _) if next.peer_ready => {
+                plan.actions = vec![Action::Connect];
+            }
             (Some(Rule::WriteBeforeConnect), [Action::Write(_), Action::Connect], _)
             | (Some(Rule::KillBeforeResume), [Action::KillUsers, ..], _) => drop(plan.actions.remove(0)),
             _ => {}

@@ -60,6 +60,7 @@ pub struct Device {
     pub disk: Disk,
     pub peer_disk: Disk,
     pub frozen: bool,
+    pub size_bytes: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -96,7 +97,11 @@ pub enum Action {
     Detach,
     Unmount,
     Down,
+    /// Extends the image to a capacity.
     Grow(u64),
+    /// Offers the image's new space for the next connection. A primary that froze during a resize would deadlock, so this
+    /// happens only in `Alone`.
+    Resize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,6 +128,7 @@ pub struct Machine {
     asked_to_join: bool,
     users_killed: bool,
     grown_bytes: u64,
+    resized_bytes: u64,
 }
 
 impl Machine {
@@ -138,6 +144,7 @@ impl Machine {
             asked_to_join: false,
             users_killed: false,
             grown_bytes: 0,
+            resized_bytes: 0,
         }
     }
 
@@ -160,8 +167,9 @@ impl Machine {
                 self.disconnected_at = Some(now);
                 self.asked_to_join = false;
             }
-            Action::Write(next) => self.asked_to_join = next.peer_ready,
-            Action::Attach(_) => (self.connects, self.grown_bytes) = (0, 0),
+            Action::Write(next) => self.asked_to_join = next.peer_ready && self.disconnected_at.is_some(),
+            Action::Attach(_) => (self.connects, self.grown_bytes, self.resized_bytes) = (0, 0, 0),
+            Action::Resize => self.resized_bytes = self.grown_bytes,
             Action::Grow(bytes) => self.grown_bytes = *bytes,
             _ => {}
         }
@@ -245,6 +253,8 @@ impl Machine {
             wait(Wait::IncompleteCopy)
         } else if record.state != State::Alone || !device.is_serving() {
             self.claim(record, device)
+        } else if self.needs_resize(device) {
+            act([Action::Resize])
         } else if record.peer_ready {
             act([Action::Write(record.joining()), Action::Connect]).because(Wait::Peer)
         } else {
@@ -296,6 +306,7 @@ impl Machine {
             (State::Paired | State::Joining, _, Role::Secondary) => {
                 act([Action::Write(record.touched()), Action::Promote(Promotion::Connected)])
             }
+            (State::Paired, ..) if self.needs_resize(device) => act([Action::Disconnect]),
             (State::Paired, _, Role::Primary) => self.grow(record),
             _ => wait(Wait::Resync),
         }
@@ -313,7 +324,11 @@ impl Machine {
         let up_to_date = device.disk == Disk::UpToDate;
         match (device.connection, record.state) {
             (Connection::Connected, _) if !up_to_date || device.peer_disk != Disk::UpToDate => wait(Wait::Resync),
-            (Connection::Connected, State::Paired) if device.peer_role == Role::Primary => self.grow(record),
+            (Connection::Connected, State::Paired) if self.needs_resize(device) => {
+                act([Action::Write(record.with_peer_ready())])
+            }
+            (Connection::Connected, State::Paired) => self.grow(record),
+            (Connection::StandAlone, State::Alone) if self.needs_resize(device) => act([Action::Resize]),
             (_, State::New | State::Forced) | (Connection::Connected, _) => wait(Wait::Owner),
             (_, State::Paired) if up_to_date => match self.remaining(self.disconnected_at, self.timeouts.defer) {
                 Some(delay) => wait(Wait::Owner).at_most(delay),
@@ -357,6 +372,10 @@ impl Machine {
 
     fn grow(&self, record: &Record) -> Plan {
         act((self.grown_bytes < record.size_bytes).then_some(Action::Grow(record.size_bytes)))
+    }
+
+    fn needs_resize(&self, device: &Device) -> bool {
+        self.resized_bytes.max(device.size_bytes) < self.grown_bytes
     }
 
     fn remaining(&self, since: Option<Duration>, timeout: Duration) -> Option<Duration> {
@@ -431,6 +450,7 @@ impl Device {
             disk: Disk::Diskless,
             peer_disk: Disk::Unknown,
             frozen: false,
+            size_bytes: 0,
         }
     }
 

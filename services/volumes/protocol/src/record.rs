@@ -35,7 +35,7 @@ pub struct Record {
     /// The owner should hand the volume to the peer once it is `Paired` and unused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub switchover: bool,
-    /// The capacity that both copies should have, without metadata. They grow only while `Paired`.
+    /// The capacity that both copies should have, without metadata. Growth begins only in `Paired`.
     pub size_bytes: u64,
 }
 

@@ -1,7 +1,7 @@
 //! Observes one volume, and performs the state machine's actions on it.
 
 use volume_protocol::node::{Action, Image, Promotion, Timeouts};
-use volume_protocol::{CopyId, Record};
+use volume_protocol::{CopyId, Record, State};
 
 use crate::error::{Error, within};
 use crate::handler::Handler;
@@ -46,6 +46,10 @@ impl<'a> Executor<'a> {
     }
 
     pub async fn inspect_image(&self, record: &Record) -> Result<Image, Error> {
+        if record.state == State::New {
+            // The note of an earlier volume with this minor would point into the file system.
+            metadata::forget_size(record.index);
+        }
         match self.metadata(record).await {
             Err(Error::Missing(_)) => Ok(Image::Missing),
             metadata => metadata?.inspect().await,
@@ -95,6 +99,7 @@ impl<'a> Executor<'a> {
                 .then_some(())
                 .ok_or(Error::Mounted),
             Action::Down => self.resource()?.down(limit).await.map(|()| self.resource = None),
+            Action::Resize => self.resource()?.run("resize", &[], limit).await,
             Action::Grow(capacity_bytes) => self.grow(*capacity_bytes).await,
         }
     }
@@ -135,33 +140,19 @@ impl<'a> Executor<'a> {
         result.and(self.handler.revoke(&resource.name()))
     }
 
-    /// The device grows when the second node has done this.
     async fn grow(&self, capacity_bytes: u64) -> Result<(), Error> {
-        let (resource, limit) = (self.resource()?, self.timeouts.command);
-        let minor = self.minor().ok_or(Error::Missing("device"))?;
-        let note = metadata::size_note(minor);
-        if note.exists() {
-            self.resize(minor).await?;
-        }
-        if self.backing().await?.capacity_bytes < capacity_bytes {
-            resource.run("check-resize", &[], limit).await?;
-            within(limit, "save the image's size", async {
-                tokio::fs::File::open(&note).await?.sync_all().await?;
-                files::sync_parent(&note)
-            })
-            .await?;
-            within(limit, "grow the image", self.host.grow_image(capacity_bytes)).await?;
-        } else if kernel::read(resource)?.size_bytes >= capacity_bytes {
+        if self.backing().await?.capacity_bytes >= capacity_bytes {
             return Ok(());
         }
-        self.resize(minor).await
-    }
-
-    /// Moves the metadata to the image's end. The new space needs no resync, since a file system writes before it reads.
-    async fn resize(&self, minor: u16) -> Result<(), Error> {
-        self.resource()?.run("resize", &["--assume-clean"], self.timeouts.command).await?;
-        metadata::forget_size(minor);
-        Ok(())
+        let limit = self.timeouts.command;
+        let note = metadata::size_note(self.minor().ok_or(Error::Missing("device"))?);
+        self.resource()?.run("check-resize", &[], limit).await?;
+        let sync = async {
+            tokio::fs::File::open(&note).await?.sync_all().await?;
+            files::sync_parent(&note)
+        };
+        within(limit, "save the image's size", sync).await?;
+        within(limit, "grow the image", self.host.grow_image(capacity_bytes)).await
     }
 
     fn resource(&self) -> Result<&Resource, Error> {

@@ -11,7 +11,6 @@ use crate::resource::Resource;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
     pub device: Device,
-    pub size_bytes: u64,
     pub resync_percent: Option<u8>,
 }
 
@@ -23,21 +22,25 @@ pub fn version() -> Option<String> {
 pub fn read(resource: &Resource) -> Result<Reading, Error> {
     let blank = Device { pairing: resource.pairing, ..Device::unconfigured(resource.copy) };
     let Some(minor) = resource.minor else {
-        return Ok(Reading { device: blank, size_bytes: 0, resync_percent: None });
+        return Ok(Reading { device: blank, resync_percent: None });
     };
     let text = fs::read_to_string("/proc/drbd").map_err(Error::io("read /proc/drbd"))?;
     let sectors =
         fs::read_to_string(format!("/sys/block/drbd{minor}/size")).map_err(Error::io("read the device's size"))?;
-    let reading = sectors.trim().parse::<u64>().ok().and_then(|sectors| parse(&text, minor, blank, sectors * 512));
+    let reading = sectors
+        .trim()
+        .parse::<u64>()
+        .ok()
+        .and_then(|sectors| parse(&text, minor, Device { size_bytes: sectors * 512, ..blank }));
     reading.ok_or(Error::Output { origin: "/proc/drbd", text })
 }
 
-fn parse(text: &str, minor: u16, blank: Device, size_bytes: u64) -> Option<Reading> {
+fn parse(text: &str, minor: u16, blank: Device) -> Option<Reading> {
     let prefix = format!("{minor}: cs:");
     let mut lines = text.lines().skip_while(|line| !line.trim_start().starts_with(&prefix));
     let line = lines.next()?;
     let connection = match field(line, "cs:")? {
-        "Unconfigured" => return Some(Reading { device: blank, size_bytes, resync_percent: None }),
+        "Unconfigured" => return Some(Reading { device: blank, resync_percent: None }),
         "StandAlone" => Connection::StandAlone,
         "Disconnecting" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError"
         | "TearDown" | "WFConnection" | "WFReportParams" => Connection::Connecting,
@@ -56,8 +59,8 @@ fn parse(text: &str, minor: u16, blank: Device, size_bytes: u64) -> Option<Readi
     let missing_kib: u64 = field(lines.next()?, "oos:")?.parse().ok()?;
     let resyncing =
         connection == Connection::Connected && [device.disk, device.peer_disk].contains(&Disk::Inconsistent);
-    let missing_percent = (missing_kib * 1024 * 100).div_ceil(size_bytes.max(1)).clamp(1, 100) as u8;
-    Some(Reading { device, size_bytes, resync_percent: resyncing.then_some(100 - missing_percent) })
+    let missing_percent = (missing_kib * 1024 * 100).div_ceil(blank.size_bytes.max(1)).clamp(1, 100) as u8;
+    Some(Reading { device, resync_percent: resyncing.then_some(100 - missing_percent) })
 }
 
 fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
@@ -96,8 +99,8 @@ mod tests {
 
     #[test]
     fn each_minor_has_its_own_state() {
-        let blank = Device::unconfigured(CopyId(1));
-        let read = |minor| parse(TEXT, minor, blank, 1 << 20).map(|reading| (reading.device, reading.resync_percent));
+        let blank = Device { size_bytes: 1 << 20, ..Device::unconfigured(CopyId(1)) };
+        let read = |minor| parse(TEXT, minor, blank).map(|reading| (reading.device, reading.resync_percent));
         assert_eq!(read(0), Some((blank, None)));
         assert_eq!(read(1), Some((Device { role: Role::Primary, disk: Disk::UpToDate, frozen: true, ..blank }, None)));
         assert_eq!(read(2), None);

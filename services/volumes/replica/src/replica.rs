@@ -20,7 +20,7 @@ use crate::kernel::Reading;
 
 /// The first pause after a failure, and the only one while a failover may depend on the retry.
 const RETRY: Duration = Duration::from_millis(500);
-/// The kernel sends no events for the progress of a resync or for a change of size.
+/// The kernel sends no events for the progress of a resync.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The handle of a volume's task. Dropping it ends the task, and leaves the device and its users running.
@@ -168,12 +168,10 @@ impl Task<'_> {
         }
         self.failure = None;
         self.report(answer.as_ref().err());
-        let Some(record) = record else {
+        if record.is_none() {
             return Ok(Some(RETRY));
-        };
-        let progressing = self.reading.is_some_and(|reading| {
-            reading.resync_percent.is_some() || (plan.waiting.is_none() && reading.size_bytes < record.size_bytes)
-        });
+        }
+        let progressing = self.reading.is_some_and(|reading| reading.resync_percent.is_some());
         Ok(plan.recheck.or(progressing.then_some(PROGRESS_INTERVAL)))
     }
 
@@ -236,17 +234,16 @@ impl Task<'_> {
     fn publish(&self, plan: &Plan) {
         let minor = self.executor.minor().filter(|_| plan.mountable);
         self.device.send_replace(minor.map(|minor| format!("/dev/drbd{minor}").into()));
-        let kernel =
-            self.reading.map_or_else(Status::default, |Reading { device, size_bytes, resync_percent }| Status {
-                role: device.role,
-                connection: device.connection,
-                disk: device.disk,
-                peer_disk: device.peer_disk,
-                frozen: device.frozen,
-                device_bytes: size_bytes,
-                resync_percent,
-                ..Status::default()
-            });
+        let kernel = self.reading.map_or_else(Status::default, |Reading { device, resync_percent }| Status {
+            role: device.role,
+            connection: device.connection,
+            disk: device.disk,
+            peer_disk: device.peer_disk,
+            frozen: device.frozen,
+            device_bytes: device.size_bytes,
+            resync_percent,
+            ..Status::default()
+        });
         self.status.send_if_modified(|status| {
             let next =
                 Status { mountable: plan.mountable, waiting: plan.waiting, error: status.error.clone(), ..kernel };

@@ -127,14 +127,15 @@ impl Cluster {
         (0..60).fold(None, |_, _| self.tick(nodes, true))
     }
 
-    /// Whether the volume becomes writable and redundant once the faults end, with no write lost.
+    /// Whether the volume becomes writable, redundant and fully grown once the faults end, with no write lost.
     pub fn recovers(&mut self) -> bool {
         let healthy = (0..120).any(|_| {
-            self.tick(&[0, 1, 2], true).is_some()
+            let serving = self.tick(&[0, 1, 2], true).and_then(|i| self.kernels.nodes[i].device);
+            serving.is_some_and(|device| device.size_bytes >= self.record.size_bytes)
                 && (self.record.state, self.record.switchover) == (State::Paired, false)
                 && self.kernels.nodes.iter().filter(|node| node.complete).count() == 2
         });
-        healthy && !self.kernels.lost
+        healthy && !self.kernels.lost && !self.kernels.may_deadlock
     }
 
     fn plan(&mut self, i: usize) {

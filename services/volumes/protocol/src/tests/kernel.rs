@@ -14,6 +14,9 @@ pub struct Kernel {
     pub complete: bool,
     /// The copy started a data generation that the other lacks.
     pub ahead: bool,
+    capacity_bytes: u64,
+    /// The part of the capacity that DRBD knows of.
+    offered_bytes: u64,
     crashed_primary: bool,
     discarding: bool,
     /// The other end of a working connection.
@@ -26,6 +29,7 @@ pub struct Kernels {
     pub fencing: bool,
     /// Users were served from a copy that lacks an acknowledged write.
     pub lost: bool,
+    pub may_deadlock: bool,
 }
 
 const EMPTY: Kernel = Kernel {
@@ -34,6 +38,8 @@ const EMPTY: Kernel = Kernel {
     has_users: false,
     complete: false,
     ahead: false,
+    capacity_bytes: 1 << 20,
+    offered_bytes: 0,
     crashed_primary: false,
     discarding: false,
     partner: None,
@@ -73,6 +79,7 @@ impl Kernels {
             nodes: [Kernel { image: Image::Plain, complete: true, ..EMPTY }, EMPTY, EMPTY],
             fencing: true,
             lost: false,
+            may_deadlock: false,
         }
     }
 
@@ -85,6 +92,7 @@ impl Kernels {
             Action::Attach(id) => {
                 let usable = node.image == Image::Copy { id, usable: true };
                 let disk = if usable { Disk::Consistent } else { Disk::Inconsistent };
+                node.offered_bytes = node.capacity_bytes;
                 node.device = Some(Device { disk, ..Device::unconfigured(id) });
             }
             Action::Connect | Action::ConnectDiscarding => {
@@ -113,7 +121,12 @@ impl Kernels {
             Action::Detach => node.detach(),
             Action::Unmount => return !node.has_users && !node.up().frozen,
             Action::Down => self.power_off(i),
-            Action::Write(_) | Action::Grow(_) => {}
+            Action::Grow(bytes) => node.capacity_bytes = node.capacity_bytes.max(bytes),
+            Action::Resize => {
+                self.may_deadlock |= node.up().connection != Connection::StandAlone || node.up().frozen;
+                node.offered_bytes = node.capacity_bytes;
+            }
+            Action::Write(_) => {}
         }
         true
     }
@@ -176,6 +189,7 @@ impl Kernels {
             let node = &mut self.nodes[k];
             (node.partner, node.discarding) = (Some(other), false);
             (node.up().connection, node.up().frozen) = (Connection::Connected, false);
+            node.up().size_bytes = source.offered_bytes.min(target.offered_bytes);
             self.notice(k);
         }
     }

@@ -28,6 +28,7 @@ enum Fault {
     Disk,
     Process,
     Switchover,
+    Growth,
     Replacement,
     Restore,
 }
@@ -73,8 +74,9 @@ fn removing_any_rule_loses_writes() {
 fn disturb(start: &Cluster, seed: u64) -> Cluster {
     use {Event::*, Fault::*};
     let (mut cluster, mut random) = (start.clone(), Random(seed));
-    let faults = [(); 4]
-        .map(|()| random.pick(&[Link, Link, Power, Power, Disk, Disk, Process, Switchover, Replacement, Restore]));
+    let faults = [(); 4].map(|()| {
+        random.pick(&[Link, Link, Power, Power, Disk, Disk, Process, Switchover, Growth, Replacement, Restore])
+    });
     let nodes = if faults.iter().any(|fault| matches!(fault, Replacement)) { &[0, 1, 2][..] } else { &[0, 1] };
     let mut backup = cluster.record.clone();
     for phase in 0..PHASES {
@@ -87,6 +89,7 @@ fn disturb(start: &Cluster, seed: u64) -> Cluster {
             Link => cluster.kernels.cut(i),
             Power => cluster.reboot(i),
             Disk => cluster.kernels.nodes[i].detach(),
+            Growth => cluster.change(Writer::Controller, record.grown(record.size_bytes + 1)),
             Process => cluster.restart(i),
             Switchover => cluster.change(Writer::Controller, record.with_switchover(!record.switchover)),
             Replacement if record.can_change_peer() && record.owner != NAMES[i] => {

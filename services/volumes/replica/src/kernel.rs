@@ -73,7 +73,7 @@ fn role(name: &str) -> Role {
 
 fn disk(name: &str) -> Disk {
     match name {
-        "Diskless" | "Failed" => Disk::Diskless,
+        "Diskless" | "Failed" => Disk::Diskless, // literal: a disk state of DRBD
         "Inconsistent" => Disk::Inconsistent,
         "Outdated" => Disk::Outdated,
         "Consistent" => Disk::Consistent,

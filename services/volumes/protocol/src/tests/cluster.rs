@@ -158,7 +158,11 @@ impl Cluster {
                 plan.actions = vec![Action::Connect];
             }
             (Some(Rule::WriteBeforeConnect), [Action::Write(_), Action::Connect], _)
-            | (Some(Rule::KillBeforeResume), [Action::KillUsers, ..], _) => drop(plan.actions.remove(0)),
+                if self.record.state != State::Alone =>
+            {
+                drop(plan.actions.remove(0))
+            }
+            (Some(Rule::KillBeforeResume), [Action::KillUsers, ..], _) => drop(plan.actions.remove(0)),
             _ => {}
         }
         // Pods start when they can, and a drain evicts them.

@@ -66,7 +66,7 @@ fn removing_any_rule_loses_writes() {
     ] {
         let mut start = Cluster::paired();
         (start.without, start.kernels.fencing) = (Some(rule), rule != Fencing);
-        assert!((0..SEEDS).any(|seed| disturb(&start, seed).kernels.lost), "no loss without {rule:?}");
+        assert!((0..10 * SEEDS).any(|seed| disturb(&start, seed).kernels.lost), "no loss without {rule:?}");
     }
 }
 

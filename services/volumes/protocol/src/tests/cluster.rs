@@ -157,11 +157,6 @@ impl Cluster {
             (Some(Rule::WriteBeforeConnect), [Action::Write(next)], _) if next.peer_ready => {
                 plan.actions = vec![Action::Connect];
             }
-            (Some(Rule::WriteBeforeConnect), [Action::Write(_), Action::Connect], _)
-                if self.record.state != State::Alone =>
-            {
-                drop(plan.actions.remove(0))
-            }
             (Some(Rule::KillBeforeResume), [Action::KillUsers, ..], _) => drop(plan.actions.remove(0)),
             _ => {}
         }

@@ -53,20 +53,33 @@ fn faults_lose_no_write_and_the_volume_recovers() {
 }
 
 #[test]
-fn removing_any_rule_loses_writes() {
+fn removing_a_rule_loses_writes() {
     use Rule::*;
-    for rule in [
-        Fencing,
-        Restart,
-        DisconnectBeforeClaim,
-        WriteBeforeConnect,
-        CompareAndSwap,
-        KillBeforeResume,
-        NoClaimAfterRestore,
-    ] {
+    for rule in [Fencing, Restart, DisconnectBeforeClaim, CompareAndSwap, KillBeforeResume, NoClaimAfterRestore] {
         let mut start = Cluster::paired();
         (start.without, start.kernels.fencing) = (Some(rule), rule != Fencing);
-        assert!((0..10 * SEEDS).any(|seed| disturb(&start, seed).kernels.lost), "no loss without {rule:?}");
+        assert!((0..SEEDS).any(|seed| disturb(&start, seed).kernels.lost), "no loss without {rule:?}");
+    }
+}
+
+/// The link must fail just as a resync ends, which too few seeds reach. The owner's process is stopped throughout.
+#[test]
+fn connecting_without_a_write_loses_writes() {
+    for without in [None, Some(Rule::WriteBeforeConnect)] {
+        let mut cluster = Cluster::paired();
+        cluster.without = without;
+        cluster.kernels.nodes[1].detach();
+        cluster.kernels.notice(0);
+        assert!(cluster.kernels.write(0));
+        cluster.run(&[1]);
+        cluster.kernels.notice(0);
+        cluster.kernels.handshake(0, 1);
+        cluster.kernels.finish_resync(1);
+        cluster.kernels.cut(0);
+        cluster.kernels.notice(0);
+        cluster.kernels.write(0);
+        cluster.run(&[1]);
+        assert_eq!(cluster.kernels.lost, without.is_some());
     }
 }
 

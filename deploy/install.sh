@@ -205,9 +205,14 @@ install_deb() {
     # The container runtime is a recommendation, because Docker can replace it.
     DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet --install-recommends --no-remove ${is_downgrade:+--allow-downgrades} \
         -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$work/$package" || return
-    # Installed separately, because it recommends a mail server. Its service is disabled by default.
+    command -v drbdsetup >/dev/null || install_drbd || say "Could not install drbd-utils, which only replicated volumes need"
+}
+
+# The package recommends a mail server, and loads the module at boot with large memory pools. Nodes load it when they need it.
+install_drbd() {
     DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet --no-install-recommends --no-remove --no-upgrade \
-        -o DPkg::Lock::Timeout=300 drbd-utils || say "Could not install drbd-utils, which only replicated volumes need"
+        -o DPkg::Lock::Timeout=300 drbd-utils || return
+    [ ! -d /etc/modules-load.d ] || [ -e /etc/modules-load.d/drbd.conf ] || ln -s /dev/null /etc/modules-load.d/drbd.conf
 }
 
 # The RPM has no OpenPGP signature, but its signed checksum has been verified. Unlike --nogpgcheck, this still checks dependencies.

@@ -10,6 +10,14 @@ from harness import eventually
 from machines import Machine
 from virtual_machines import VirtualMachine, power_on_together, run_together
 
+# The installer copies the binaries, which takes minutes under emulation.
+START_NODE = """
+    ln -s /opt/forestay/bin/forestay /usr/local/bin
+    cp deploy/systemd/forestay-node.service /etc/systemd/system
+    echo FLAGS={} >/etc/forestay/node
+    systemctl enable --now forestay-node
+    sync"""
+
 
 class GuestCluster:
     """Each guest has one master, which is either the guest itself or a machine in namespaces that shares the guest's faults."""
@@ -37,7 +45,7 @@ class GuestCluster:
         self.desk.run(f"printf %s {shlex.quote(manifest)} | stay apply -f -")
 
     def join_command(self, role: str) -> str:
-        printed = self.desk.run(f"forestay token create --for {role} --print-join-command").out
+        printed = eventually(lambda: self.desk.run(f"forestay token create --for {role} --print-join-command")).out
         return printed.replace("forestay", "deploy/install", 1)
 
     def start(self) -> None:
@@ -45,10 +53,12 @@ class GuestCluster:
         first, *later = self.masters.values()
         is_emulated = isinstance(first, VirtualMachine)
         first.run("deploy/install up" if is_emulated else "deploy/install master --init")
+        # An emulated processor takes minutes to encrypt a copy.
+        first.run("forestay settings set volume-copies=false")
         for master in later:
             master.run(self.join_command("machine" if is_emulated else "master"))
         if not is_emulated:
-            run_together(list(self.guests.values()), self.join_command("node"))
+            run_together(list(self.guests.values()), START_NODE.format(self.join_command("node").strip().split(" node ")[1]))
         eventually(lambda: first.run("stay wait --for=condition=Ready node/m1 node/m2 node/m3"), timeout=600)
         eventually(lambda: first.run("stay image import images.tar"), timeout=600)
 

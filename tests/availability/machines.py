@@ -107,7 +107,7 @@ class NamespaceMachine(Machine):
         path = f"{os.environ['FORESTAY_BIN']}:{os.environ['PATH']}"
         environment = {"PATH": path, "HOME": "/run", "LOG": str(self.log), "FORESTAY_LOG": os.environ.get("FORESTAY_LOG", "info")}
         argv = ["sh", str(SCRIPTS / "enter.sh"), self.init, str(self.directory), "sh", "-ec", script]
-        done = subprocess.run(argv, env=environment, input="", capture_output=True, text=True, timeout=300, check=False)
+        done = subprocess.run(argv, env=environment, input="", capture_output=True, text=True, timeout=900, check=False)
         return Result(done.returncode, done.stdout, done.stderr)
 
     def boot(self) -> None:

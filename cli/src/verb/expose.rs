@@ -43,7 +43,7 @@ pub struct Expose {
     #[arg(long, requires = "host", value_name = "USER", value_parser = login::user_name)]
     pub basic_auth: Option<String>,
     /// With --basic-auth, read the password from standard input
-    #[arg(long, requires = "basic_auth")]
+    #[arg(long, requires = "basic_auth", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true")]
     pub password_stdin: bool,
     /// With --host, wait for the gateway, the certificate and a ready pod
     #[arg(long, requires = "host", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]

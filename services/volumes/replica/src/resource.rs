@@ -94,6 +94,8 @@ impl Resource {
             "--connect-int=2",
             // The default is the ping timeout, which would delay every connection by that long.
             "--socket-check-timeout=5",
+            // A resync then skips equal blocks, such as the free space of a new volume.
+            "--csums-alg=sha256",
             // This keeps other pairings apart and is not confidential. The link authenticates the nodes.
             "--cram-hmac-alg=sha256",
             &format!("--shared-secret={pairing:x}"),

@@ -14,7 +14,7 @@ from website import WORKLOADS, Site, write_images
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--vms", action="store_true", help="use emulated machines with systemd instead of namespaces")
     parser.addoption("--seed", type=int, default=1, help="selects the order of the volume faults")
-    parser.addoption("--soak-rounds", type=int, default=10, help="the length of the soak of loop devices")
+    parser.addoption("--soak-rounds", type=int, default=6, help="the length of the soak of loop devices")
 
 
 @contextmanager

@@ -141,9 +141,6 @@ pub fn of_gateway(traffic: &Traffic, checks: &[Request], now: i64) -> Assessment
             failure: Some(failure.clone()),
         };
     }
-    if checks.iter().any(|check| check.is_success() && check.status < 400) {
-        return Assessment::of_success(Some(0));
-    }
     without_server_errors(traffic, checks, success, now)
 }
 
@@ -154,7 +151,12 @@ fn without_server_errors(traffic: &Traffic, checks: &[Request], success: Option<
     let count = |class: usize| {
         traffic.points.iter().filter_map(|it| it.requests.get(class)).fold(0_u64, |sum, it| sum.saturating_add(*it))
     };
-    let (verdict, summary) = match checks.iter().find(|check| check.is_rejected()) {
+    let passes_check = checks.iter().any(|check| check.is_success() && check.status < 400);
+    // A check says nothing about the visitors' paths and methods.
+    if passes_check && !rejects_all {
+        return Assessment::of_success(Some(0));
+    }
+    let (verdict, summary) = match checks.iter().find(|check| check.is_rejected() && !passes_check) {
         Some(check) if rejects_all && success.is_none() => (Verdict::Failing, summary(check)),
         Some(check) if rejects_all || success.is_none() => (Verdict::Warning, summary(check)),
         None if rejects_all => (Verdict::Warning, format!("The last {rejections} requests got a 4xx status.")),
@@ -236,6 +238,7 @@ mod tests {
             assert_eq!(verdict(&[0, 0, 0, 1, 3], None, status, ""), Verdict::Failing);
             assert_eq!(verdict(&[0, 0, 1, 0, 9], Some(610_000), status, ""), Verdict::Working);
         }
+        assert_eq!(verdict(&[0, 0, 0, 0, 3], None, 200, ""), Verdict::Warning);
         assert_eq!(verdict(&[0, 0, 0, 0, 3], None, 401, ""), Verdict::Warning);
         assert_eq!(verdict(&[0, 0, 0, 20], Some(610_000), 301, "/"), Verdict::Failing);
         assert_eq!(verdict(&[0, 0, 0, 20], Some(610_000), 301, ""), Verdict::Working);

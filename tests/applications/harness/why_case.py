@@ -91,7 +91,8 @@ class Grade:
 
 
 def grade(case: Case, answer: Result, namespace: str, unrelated_revisions: set[str]) -> Grade:
-    first_line = answer.text.strip().partition("\n")[0]
+    # A survey names each object on a line above its cause.
+    first_line = re.sub(r"\A\w+/\S+ -n \S+\n", "", answer.text.strip()).partition("\n")[0]
     violations = []
     is_content = (answer.code == 0 and not case.warning) or first_line.lower().startswith("nothing is wrong")
     if answer.code not in (0, 1):

@@ -43,9 +43,9 @@ impl Request {
         new(words.next()?, words.next()?, line.contains("\" \""))
     }
 
-    /// Any client can provoke 501 and 505.
+    /// A server error or an exceeded size limit. 501 and 505 only reject the method or the protocol.
     pub fn has_failed(&self) -> bool {
-        self.status >= 500 && ![501, 505].contains(&self.status)
+        matches!(self.status, 413 | 414 | 431 | 500 | 502..=504 | 506..)
     }
 
     pub fn is_rejected(&self) -> bool {

@@ -41,7 +41,7 @@ use crate::{
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A route is checked at most this often, however many users ask.
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_millis(400);
 const REDIRECTS_MAX: usize = 4;
 const RUNNING_PER_NAMESPACE_MAX: usize = 16;
 
@@ -59,8 +59,9 @@ impl Checks {
         (mut report, visits): (Report, Vec<Visit>),
         (worker, runtime): &(Arc<Worker>, Handle),
     ) -> Vec<u8> {
-        let Some(result) = self.join(object) else { return Vec::new() };
+        let Some((start, result)) = self.join(object) else { return Vec::new() };
         let check = async move {
+            tokio::time::sleep(start.saturating_duration_since(Instant::now())).await;
             let mut running = Vec::new();
             for visit in visits {
                 running.push(runtime.spawn(follow(worker.clone(), visit)));
@@ -72,15 +73,22 @@ impl Checks {
         result.get_or_init(|| check).await.clone()
     }
 
-    fn join(&self, object: &str) -> Option<EncodedReport> {
+    /// A finished check is not reused, because the route may have changed since.
+    fn join(&self, object: &str) -> Option<(Instant, EncodedReport)> {
         let mut all = self.0.lock();
         all.retain(|_, (started, result)| !result.initialized() || started.elapsed() < INTERVAL);
         let running =
             all.iter().filter(|(key, (_, result))| !result.initialized() && namespace_of(key) == namespace_of(object));
-        if running.count() >= RUNNING_PER_NAMESPACE_MAX && !all.contains_key(object) {
+        if running.count() >= RUNNING_PER_NAMESPACE_MAX
+            && all.get(object).is_none_or(|(_, result)| result.initialized())
+        {
             return None;
         }
-        Some(all.entry(object.to_owned()).or_insert_with(|| (Instant::now(), Arc::default())).1.clone())
+        let check = all.entry(object.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
+        if check.1.initialized() {
+            *check = (check.0 + INTERVAL, Arc::default());
+        }
+        Some(check.clone())
     }
 }
 

@@ -64,6 +64,9 @@ pub async fn verify(
             Ok(denied(StatusCode::FOUND, returned, head))
         }
         (401 | 403, _) => {
+            if !settings.always_sets_cookie {
+                returned.clear();
+            }
             copy(&response.headers, &header::WWW_AUTHENTICATE, &mut returned);
             Ok(denied(status, returned, head))
         }

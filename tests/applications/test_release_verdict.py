@@ -14,7 +14,9 @@ exec httpd -f -p 8080 -h /tmp
 """
 
 
-def manifest(ns: Namespace, port: int = 8080, app: str = "web", backend: str = "web", status: int = 200, deny: bool = False) -> str:
+def manifest(
+    ns: Namespace, port: int = 8080, app: str = "web", backend: str = "web", status: int = 200, deny: bool = False
+) -> str:
     container: dict[str, Any] = {"name": "web", "image": "busybox:1", "command": ["sh", "-c", SERVER]}
     container["env"] = [{"name": "STATUS", "value": str(status)}]
     container["readinessProbe"] = {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 5}
@@ -60,7 +62,9 @@ def test_wrong_target_port_is_predicted_and_rolled_back(ns: Namespace) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mistake", [{"app": "wbe"}, {"backend": "wbe"}, {"status": 500}, {"status": 404}, {"deny": True}], ids=str)
+@pytest.mark.parametrize(
+    "mistake", [{"app": "wbe"}, {"backend": "wbe"}, {"status": 500}, {"status": 404}, {"deny": True}], ids=str
+)
 def test_release_that_breaks_the_url_is_rolled_back(ns: Namespace, mistake: dict[str, Any]) -> None:
     deploy(ns)
     assert "stopped working" in release(ns, 1, **mistake).err

@@ -13,7 +13,8 @@ ROUND = """
     echo 0 >/sys/fs/cgroup/unlimited/cgroup.procs
     cd /mnt/manual*
     dd if=/dev/zero of=buffered bs=64K count=512 conv=fsync & writers=$!
-    (echo 0 >/sys/fs/cgroup/small/cgroup.procs; exec dd if=/dev/zero of=limited bs=64K count=256 conv=fsync) & writers="$writers $!"
+    (echo 0 >/sys/fs/cgroup/small/cgroup.procs; exec dd if=/dev/zero of=limited bs=64K count=256 conv=fsync) &
+    writers="$writers $!"
     dd if=/dev/zero of=synced bs=4K count=10 oflag=dsync & writers="$writers $!"
     dd if=/dev/zero of=/var/lib/forestay/beside bs=64K count=512 & writers="$writers $!"
     for attempt in 1 2; do choom -n 1000 -- dd if=/dev/zero of=/dev/null bs=120M count=1 || true; done

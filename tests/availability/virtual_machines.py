@@ -78,7 +78,18 @@ class VirtualMachine(Machine):
         kernel, initramfs, shared = guest_image()
         ip(f"tuntap add {self.name} mode tap", f"link set {self.name} up master switch")
         identity = f"machine.name={self.name} machine.address={self.address} machine.router={ROUTER}"
-        argv = ["setpriv", "--pdeathsig", "KILL", *QEMU.split(), "-m", str(self.memory_mib), "-kernel", kernel, "-initrd", initramfs]
+        argv = [
+            "setpriv",
+            "--pdeathsig",
+            "KILL",
+            *QEMU.split(),
+            "-m",
+            str(self.memory_mib),
+            "-kernel",
+            kernel,
+            "-initrd",
+            initramfs,
+        ]
         argv += ["-append", f"{KERNEL_PARAMETERS} {identity}", "-device", "virtio-rng-pci", "-serial", "stdio"]
         argv += ["-nic", f"tap,ifname={self.name},script=no,downscript=no,model=virtio-net-pci,mac={self.mac}"]
         for drive in (f"{shared},readonly=on", f"{programs_disk(self.directory)},readonly=on", self.start_cache()):

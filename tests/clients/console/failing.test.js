@@ -23,7 +23,7 @@ async function visit() {
 
 /** Reloads, so that no earlier verdict is cached. */
 async function open(path) {
-  await page.evaluate((hash) => (location.hash = hash), `#/${path}`);
+  await page.evaluate((hash) => (globalThis.location.hash = hash), `#/${path}`);
   await page.reload();
 }
 

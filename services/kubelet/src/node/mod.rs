@@ -173,8 +173,7 @@ impl Profile {
 
     /// The annotation that tells the provisioner which volumes fit here, if the Node's is outdated.
     fn new_volume_support(&self, node: &Node) -> Option<(String, String)> {
-        let (key, value) = volume_support::measure(&self.volume_folders, self.volume_headroom_bytes?).annotation();
-        (node.meta().annotations.get(&key) != Some(&value)).then_some((key, value))
+        volume_support::update(node, volume_support::measure(&self.volume_folders, self.volume_headroom_bytes?))
     }
 
     fn annotations(&self) -> BTreeMap<String, String> {

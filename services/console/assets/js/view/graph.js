@@ -22,8 +22,8 @@ const STEPS_MIN = 5;
 let pointer;
 
 /** @param {App} app */
-export function timeRange(app) {
-  const range = [...RANGES.keys()].find((name) => name === app.query.get("range")) ?? DEFAULT_RANGE;
+export function timeRange(app, initial = DEFAULT_RANGE) {
+  const range = [...RANGES.keys()].find((name) => name === app.query.get("range")) ?? initial;
   const buttons = [...RANGES.keys()].map((name) => h("button", { "aria-pressed": String(name === range), onclick: () => app.remember({ range: name }) }, name));
   return { sinceSeconds: RANGES.get(range), buttons: h("div", { class: "segments", role: "group", "aria-label": "Time range" }, buttons) };
 }

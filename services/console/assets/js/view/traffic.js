@@ -24,7 +24,7 @@ const CURVES = [
  * @param {K8s.Any} route
  */
 export function traffic(app, { kind }, { metadata: { namespace, name } }) {
-  const { sinceSeconds, buttons } = timeRange(app);
+  const { sinceSeconds, buttons } = timeRange(app, "1h");
   /** @type {import("../api/cluster.js").Document<NodeHistory.Traffic>} */
   const { value, error, readAt } = app.cluster.get("ui/api/traffic", { kind, namespace, name, sinceSeconds }, REFRESH_MS);
   const errors = (value?.errors ?? []).map(({ time, text }) => h("li", null, since(new Date(time).toISOString()), h("span", null, text)));

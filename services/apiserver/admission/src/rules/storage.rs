@@ -64,7 +64,7 @@ fn forbidden_growth(
     )
 }
 
-/// Whether an update of a volume says nothing but that its folder on this node was made or deleted, apart from the
+/// Whether a volume update only reports that its directory on this node was created or deleted, apart from the
 /// fields that the rule VolumeReplication checks or overwrites.
 pub(super) fn reports_folder(new: &PersistentVolume, old: &PersistentVolume, node: &str) -> bool {
     let others = |volume: &PersistentVolume| {

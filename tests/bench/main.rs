@@ -18,11 +18,13 @@ mod placements;
 mod pod;
 mod rest;
 mod rest_nodes;
+mod rest_setup;
 mod scheduler;
 mod server;
 mod statistics;
 mod statuses;
 mod surroundings;
+mod training;
 mod watchers;
 mod workloads;
 
@@ -49,6 +51,7 @@ enum Benchmark {
     Scheduler,
     Latency,
     Large,
+    Training,
 }
 
 /// Measure the control plane
@@ -75,7 +78,8 @@ async fn main() {
     for benchmark in wanted {
         match benchmark {
             Benchmark::Lines => lines::print(),
-            Benchmark::Headline => headline::run(runs, &flags.headline).await,
+            Benchmark::Headline => headline::run(runs, &flags.headline),
+            Benchmark::Training => training::run().await,
             Benchmark::Start => start(runs).await,
             Benchmark::Idle => idle(runs).await,
             Benchmark::Pod => pod::run(runs).await,

@@ -1,4 +1,4 @@
-//! A client of Kubernetes' REST API that costs little: one HTTP/2 connection, and protobuf.
+//! A client of Kubernetes' REST API that costs little: one HTTP/2 connection, and protobuf or prepared JSON.
 
 use std::{io, sync::Arc};
 
@@ -14,6 +14,9 @@ use rustls::{ClientConfig, pki_types::ServerName};
 
 pub const JSON: &str = "application/json";
 pub const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+pub const MERGE_PATCH: &str = "application/merge-patch+json";
+pub const STRATEGIC_MERGE_PATCH: &str = "application/strategic-merge-patch+json";
+const APPLY_PATCH: &str = "application/apply-patch+yaml";
 
 /// An API server on loopback, and an administrator's certificate.
 #[derive(Clone)]
@@ -58,11 +61,38 @@ impl Rest {
     }
 
     pub async fn send(&self, method: Method, path: &str, format: &str, body: Vec<u8>) -> Response<Incoming> {
+        self.exchange(method, path, format, format, body).await
+    }
+
+    /// Discards the response, and panics unless it is a success.
+    pub async fn request(&self, method: Method, path: &str, content_type: &str, accept: &str, body: String) {
+        let response = self.exchange(method.clone(), path, content_type, accept, body.into_bytes()).await;
+        let status = response.status();
+        let answer = response.into_body().collect().await.unwrap();
+        assert!(status.is_success(), "{method} {path}: {status} {}", String::from_utf8_lossy(&answer.to_bytes()));
+    }
+
+    pub async fn post(&self, path: &str, json: String) {
+        self.request(Method::POST, path, JSON, JSON, json).await;
+    }
+
+    pub async fn apply(&self, path: &str, json: String) {
+        self.request(Method::PATCH, &format!("{path}?fieldManager=bench&force=true"), APPLY_PATCH, JSON, json).await;
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        content_type: &str,
+        accept: &str,
+        body: Vec<u8>,
+    ) -> Response<Incoming> {
         let request = Request::builder()
             .method(method)
             .uri(format!("https://127.0.0.1:{}{path}", self.port))
-            .header(header::ACCEPT, format)
-            .header(header::CONTENT_TYPE, format)
+            .header(header::ACCEPT, accept)
+            .header(header::CONTENT_TYPE, content_type)
             .header(header::USER_AGENT, "bench");
         let request = match &self.node {
             Some(user) => request.header("impersonate-user", user).header("impersonate-group", "system:nodes"),
@@ -151,7 +181,36 @@ struct RawExtension {
     raw: Bytes,
 }
 
+#[derive(prost::Message)]
+struct PartialObject {
+    #[prost(message, required, tag = "1")]
+    metadata: PartialMeta,
+}
+
+/// The fields of `ObjectMeta` that are cheap to decode.
+#[derive(prost::Message)]
+pub struct PartialMeta {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(string, tag = "5")]
+    pub uid: String,
+    #[prost(string, tag = "6")]
+    pub resource_version: String,
+    #[prost(bytes = "bytes", optional, tag = "9")]
+    pub deletion_timestamp: Option<Bytes>,
+}
+
 impl Watch {
+    /// The next event's type, and the fields of its object that `M` has. Panics if events were lost.
+    pub async fn change<M: prost::Message + Default>(&mut self) -> (String, M) {
+        let event: WatchEvent = prost::Message::decode(self.frame().await).unwrap();
+        let raw = envelope::unwrap(&event.object.unwrap().raw).unwrap().1;
+        assert_ne!(event.change, "ERROR", "GET {}: {}", self.path, String::from_utf8_lossy(&raw));
+        let object: PartialObject = prost::Message::decode(raw.clone()).unwrap();
+        self.version = object.metadata.resource_version;
+        (event.change, M::decode(raw).unwrap())
+    }
+
     /// The next event, not decoded. Each has its length before it, in four bytes.
     pub async fn frame(&mut self) -> Bytes {
         loop {

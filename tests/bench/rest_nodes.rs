@@ -34,8 +34,23 @@ const NODES_PER_CONNECTION: usize = 100;
 /// Each node has 256 of these addresses.
 pub const POD_CIDR: &str = "10.0.0.0/8";
 
+/// What a node does when its Lease renewal is refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OnRefusal {
+    /// Reads the Lease again, as a kubelet does.
+    Retry,
+    Fail,
+}
+
 /// Returns once all nodes take pods. They run those of the namespace `default` until the result is dropped.
 pub async fn start(endpoint: &Endpoint, count: usize, lease_seconds: u16) -> JoinSet<()> {
+    let mut running = register(endpoint, count, lease_seconds, OnRefusal::Retry).await;
+    running.spawn(run_pods(endpoint.connect().await.unwrap()));
+    running
+}
+
+/// Like [`start`], but the nodes only renew their Leases.
+pub async fn register(endpoint: &Endpoint, count: usize, lease_seconds: u16, on_refusal: OnRefusal) -> JoinSet<()> {
     let (rest, mut running, began) = (&endpoint.connect().await.unwrap(), JoinSet::new(), Instant::now());
     let interval = Duration::from_secs(lease_seconds.into()) / 4;
     let register = async |number| {
@@ -49,10 +64,9 @@ pub async fn start(endpoint: &Endpoint, count: usize, lease_seconds: u16) -> Joi
         for (number, lease) in group {
             // As kubelets do, at hundredths of the interval.
             let turn = began + interval / 100 * u32::try_from(number % 100).unwrap();
-            running.spawn(keep_renewed(connection.as_node(&lease.meta().name), lease, turn, interval));
+            running.spawn(keep_renewed(connection.as_node(&lease.meta().name), lease, turn, interval, on_refusal));
         }
     }
-    running.spawn(run_pods(rest.clone()));
     let (mut nodes, mut untainted) = (rest.watch::<Node>("").await, BTreeSet::new());
     while untainted.len() < count {
         let node: Node = nodes.next().await;
@@ -63,10 +77,15 @@ pub async fn start(endpoint: &Endpoint, count: usize, lease_seconds: u16) -> Joi
     running
 }
 
-/// It brings its pod network, as from a cloud. The first one is left to a node with a kubelet.
+/// An address in a node's pod network. The first network is left to a node with a kubelet.
+pub fn pod_address(node: usize, host: usize) -> String {
+    let [high, low] = u16::try_from(node + 1).expect("the pod network is full").to_be_bytes();
+    format!("10.{high}.{low}.{host}")
+}
+
+/// It brings its pod network, as from a cloud.
 fn node(number: usize) -> Node {
-    let [high, low] = u16::try_from(number + 1).expect("the pod network is full").to_be_bytes();
-    let pod_cidr = format!("10.{high}.{low}.0/24");
+    let pod_cidr = format!("{}/24", pod_address(number, 0));
     let room = [("cpu", "64"), ("memory", "256Gi"), ("pods", "1000")]
         .map(|(name, amount)| (name.to_owned(), Quantity { string: amount.to_owned() }));
     let ready = NodeCondition {
@@ -106,8 +125,8 @@ pub async fn renew(rest: &Rest, lease: &mut Lease) {
     *lease = rest.update(lease, "").await.expect("nobody else writes the lease");
 }
 
-/// Renews at `turn`, and at each interval from there. After a refusal it reads the Lease again, as a kubelet does.
-async fn keep_renewed(rest: Rest, mut lease: Lease, mut turn: Instant, interval: Duration) {
+/// Renews at `turn`, and at each interval from there.
+async fn keep_renewed(rest: Rest, mut lease: Lease, mut turn: Instant, interval: Duration, on_refusal: OnRefusal) {
     loop {
         while turn <= Instant::now() {
             turn += interval;
@@ -115,6 +134,7 @@ async fn keep_renewed(rest: Rest, mut lease: Lease, mut turn: Instant, interval:
         tokio::time::sleep_until(turn).await;
         lease.spec.get_or_insert_default().renew_time = Some(SystemTime::now().into());
         let answer = match rest.update(&lease, "").await {
+            None if on_refusal == OnRefusal::Fail => panic!("{} could not renew its Lease", lease.meta().name),
             None => rest.get("kube-node-lease", &lease.meta().name).await,
             renewed => renewed,
         };

@@ -25,7 +25,7 @@ use proto::{
 use tests::eventually;
 
 use super::{CALLS, IS_CLIENT, IS_COUNTING, with_control_plane};
-use crate::{headline::steps, rest::Endpoint, rest_nodes};
+use crate::{rest::Endpoint, rest_nodes, rest_setup};
 
 const ROUNDS: usize = 45;
 const MEDIAN: usize = ROUNDS / 2;
@@ -62,7 +62,7 @@ async fn send_requests(endpoint: Endpoint) {
     eventually("the controllers work", || rest.get::<ServiceAccount>("default", "default")).await;
     eventually("the scheduler works", || rest.get::<Lease>("kube-system", "kube-scheduler")).await;
     let _node = rest_nodes::start(&endpoint, 1, rest_nodes::LEASE_SECONDS).await;
-    let namespace = steps::create_namespace(&rest, "counted").await;
+    let namespace = rest_setup::create_namespace(&rest, "counted").await;
     let mut lease = rest_nodes::create_lease(&rest, "counted", rest_nodes::LEASE_SECONDS).await;
     let node = rest.as_node("counted");
     let site_depth = std::env::var("ALLOCATION_SITES").ok().map(|depth| depth.parse().unwrap());
@@ -92,7 +92,7 @@ async fn send_requests(endpoint: Endpoint) {
 
 /// It has about 1,000 bytes once it is stored.
 fn pod(namespace: &str, number: usize, app: &str) -> Pod {
-    let mut pod = steps::pod(namespace, number);
+    let mut pod = rest_setup::pod(namespace, number);
     pod.meta_mut().labels.insert("app".to_owned(), app.to_owned());
     let resources = pod.spec.get_or_insert_default().containers[0].resources.get_or_insert_default();
     resources.requests.insert("cpu".to_owned(), "10m".parse().unwrap());

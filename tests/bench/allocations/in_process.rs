@@ -16,7 +16,7 @@ use proto::{
     k8s::core::v1::{Pod, ServiceAccount},
 };
 
-use crate::headline::steps;
+use crate::rest_setup;
 
 thread_local! {
     pub(super) static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
@@ -33,7 +33,7 @@ async fn local_calls_and_events_stay_within_their_budgets() {
     let client = Client::from_channel(server.channel_as(RequestContext::apiserver())).with_local_server(local);
     until_idle().await;
     client.create(&named("default", "default", ServiceAccount::default())).await.unwrap();
-    let mut pod = client.create(&steps::pod("default", 0)).await.unwrap();
+    let mut pod = client.create(&rest_setup::pod("default", 0)).await.unwrap();
     pod.meta_mut().resource_version.clear();
     let name = target::<Pod>("default", &pod.meta().name);
 

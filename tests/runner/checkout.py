@@ -13,8 +13,10 @@ from table import Job, Table, UsageError
 
 PROGRAMS = ("forestay", "stay", "raft-store")
 VM_PROGRAMS = ("cluster-in-vms", "vm-agent")
-# Generated from the results, so it must not invalidate them.
-REPORT = "docs/reference/results.md"
+# These contain results, so they must not invalidate them.
+REPORT, RECORD = "docs/reference/results.md", "tests/results/"
+# The format of a commit's author date and subject, which a rebase keeps.
+AUTHORED = "%at %s"
 
 
 def target() -> Path:
@@ -40,10 +42,21 @@ def recent_commits() -> list[list[str]]:
     return [commit.split() for commit in git("log", "-50", "--name-only", "--format=%x00").split("\0")]
 
 
+def has_changes() -> bool:
+    return bool(git("status", "--porcelain", "--", f":!{REPORT}", f":!{RECORD}"))
+
+
 @cache
 def commit() -> str:
-    suffix = " with changes" if git("status", "--porcelain", "--", f":!{REPORT}") else ""
-    return git("rev-parse", "--short=8", "HEAD").strip() + suffix
+    return git("rev-parse", "--short=8", "HEAD").strip() + (" with changes" if has_changes() else "")
+
+
+@cache
+def after_rebase(tested: str, authored: str) -> str:
+    """Adds the commit's hash in this branch, if that differs."""
+    log = git("log", f"--format=%H {AUTHORED}") if authored else ""
+    hashes = re.findall(rf"^(\w+) {re.escape(authored)}$", log, re.MULTILINE)
+    return f"{tested} (rebased as {hashes[0][:8]})" if hashes and not any(one.startswith(tested) for one in hashes) else tested
 
 
 def cpu() -> str:
@@ -64,7 +77,8 @@ def digest_version(path: Path, _modified: int) -> str:
 @cache
 def sources() -> dict[str, str]:
     names = git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")[:-1]
-    return {name: digest(Path(name)) for name in sorted(names or map(str, Path().rglob("*"))) if name != REPORT}
+    names = sorted(names or map(str, Path().rglob("*")))
+    return {name: digest(Path(name)) for name in names if not name.startswith((REPORT, RECORD))}
 
 
 def outputs(job: Job) -> list[Path]:

@@ -8,6 +8,8 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 PASSED, FAILED, SKIPPED, NOT_RUN = "passed", "failed", "skipped", "not run"
+# Only with --record.
+OUTDATED, IMPOSSIBLE = "outdated", "impossible"
 SKIP = re.compile(r"SKIPPED \(([\w-]+)\): (.*)")
 
 
@@ -24,6 +26,9 @@ class Result:
     commit: str = ""
     cpu: str = ""
     log: str = ""
+    # Only with --record.
+    authored: str = ""
+    binaries: str = ""
 
 
 @dataclass(frozen=True)
@@ -75,7 +80,7 @@ def load(directory: Path) -> list[Result]:
 
 def append(path: Path, result: Result) -> None:
     with path.open("a") as file:
-        file.write(json.dumps(asdict(result)) + "\n")
+        file.write(json.dumps({name: value for name, value in asdict(result).items() if value}) + "\n")
 
 
 def latest(history: Sequence[Result], job: str, key: str) -> Result:

@@ -11,6 +11,7 @@ import checkout
 import plan
 import results
 from process import Process
+from record import Record
 from report import duration
 from results import FAILED, NOT_RUN, PASSED, SKIPPED, Result
 from table import MAX_MINUTES, Job, Table
@@ -23,6 +24,7 @@ class Schedule:
     history: Sequence[Result]
     resume: bool
     minutes: float
+    record: Record | None
     done: dict[str, Result] = field(default_factory=dict)
     running: list[Process] = field(default_factory=list)
     interrupted: bool = False
@@ -75,11 +77,13 @@ class Schedule:
             self.done[job.name] = Result(job.name, NOT_RUN)
         else:
             self.say(f"{job.name}: started")
+            if self.record and earlier.outcome != FAILED:
+                earlier = self.record.last(job)
             self.running.append(Process(self.table, job, self.logs, earlier.seed if earlier.outcome == FAILED else ""))
 
     def can_reuse(self, job: Job) -> bool:
         if not job.prepares:
-            return self.resume
+            return self.resume and not self.record
         # Training again would produce other binaries, and so invalidate every result. Other builds are cheap to repeat.
         return job.level == "release" and bool(job.outputs) and all(path.exists() for path in checkout.outputs(job))
 
@@ -105,4 +109,6 @@ class Schedule:
         self.done[result.job] = result
         if result.outcome != NOT_RUN:
             results.append(self.directory / f"{self.name}.jsonl", result)
+            if self.record and not process.job.prepares:
+                self.record.save(f"{self.name}.jsonl", process.job, result)
         self.say(f"{result.job}: {result.outcome} ({duration(process.seconds())})")

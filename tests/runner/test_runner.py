@@ -23,7 +23,7 @@ def job(name, run="true", level="default", **fields):
     return f"[job.{name}]\nlevel = '{level}'\nrun = 'echo {name} >>../ran; {run}'\n{extra}"
 
 
-class Runs(unittest.TestCase):
+class Repository(unittest.TestCase):
     def setUp(self):
         self.outer = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.root = self.outer / "repository"
@@ -47,6 +47,8 @@ class Runs(unittest.TestCase):
     def call(self, *arguments, **variables):
         return self.finish(self.start(*arguments, **variables))
 
+
+class Runs(Repository):
     def test_a_failure_stops_only_the_jobs_that_depend_on_it(self):
         self.table(job("a", "echo broken; false; true"), job("b", after='["a"]'), job("c"), job("d", level="full"))
         self.assertEqual(self.call(), (1, ["a", "c"]))

@@ -73,6 +73,9 @@ class Site:
         """Publishes the application on one machine."""
         self.desk.power_on()
         self.follow("Start with one machine")
+        self.publish()
+
+    def publish(self) -> None:
         self.until(lambda: self.desk.run("stay image import images.tar"))
         self.apply((HERE / "site.yaml").read_text())
         for target in ("deployment/web", "deployment/solo", "service/ledger"):

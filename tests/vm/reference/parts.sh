@@ -1,17 +1,17 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # `run` reads parts, and sets guest
 # The parts of tests/vm/reference/run. pack_PART runs on the host and copies files below $guest; run_PART runs in the guest.
 
-parts=(quickstart smoke scripts machines kubelet applications training shell)
+parts=(quickstart docker smoke scripts machines kubelet applications training shell)
 
 pack_quickstart() { pack_programs; }
 run_quickstart() {
-    local runtime
-    for runtime in builtin docker; do
-        FORESTAY_QUICKSTART_RUNTIME=$runtime deploy/quickstart
-        curl -fsS --max-time 60 --cacert /var/lib/forestay/quickstart/ca.crt https://hello.localhost/
-        deploy/quickstart --down
-    done
+    FORESTAY_QUICKSTART_RUNTIME=${FORESTAY_QUICKSTART_RUNTIME:-builtin} deploy/quickstart
+    curl -fsS --max-time 60 --cacert /var/lib/forestay/quickstart/ca.crt https://hello.localhost/
+    deploy/quickstart --down
 }
+
+pack_docker() { pack_programs; }
+run_docker() { FORESTAY_QUICKSTART_RUNTIME=docker run_quickstart; }
 
 pack_smoke() { pack_programs; }
 run_smoke() { tests/smoke/run; }

@@ -37,6 +37,7 @@ def parse_arguments() -> argparse.Namespace:
         help=f"begin with the jobs that recent commits affect, start none after this time, and stop all {MAX_MINUTES} minutes "
         "later; the default level always runs",
     )
+    parser.add_argument("--slowness", type=int, choices=range(1, 10), default=1, metavar="N", help="multiply each job's limit")
     parser.add_argument("--shard", type=parse_shard, default=(1, 1), metavar="I/N", help="run one of N parts of the selection")
     parser.add_argument("--resume", action="store_true", help="omit jobs that passed with the same inputs; implied by release")
     parser.add_argument(
@@ -117,6 +118,7 @@ def run(
 def main() -> int:
     arguments = parse_arguments()
     table = parse(Path("tests/jobs.toml").read_text())
+    table.jobs.update({name: replace(job, minutes=job.minutes * arguments.slowness) for name, job in table.jobs.items()})
     jobs = choose(table, arguments)
     history = results.load(checkout.target() / "results")
     recorded = record.load(table) if arguments.record else None

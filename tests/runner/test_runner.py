@@ -102,6 +102,8 @@ class Runs(Repository):
         self.table(job("a", "exec tail -f /dev/null", minutes=0.001), job("b"))
         self.assertEqual(self.call()[0], 1)
         self.assertIn("1 passed, 1 failed", self.output)
+        self.call("a", "--slowness", "3")
+        self.assertIn("0.003 minutes", self.output)
 
     def test_late_jobs_are_named_and_the_default_level_still_runs(self):
         self.table(job("a"), job("b", level="full", each=2))

@@ -2,10 +2,13 @@
 //!
 //! Its JSON is that of any object. Equal objects are equal bytes: keys are sorted, whole numbers have no fraction.
 
+mod sorted;
+
 use serde_json::{Map, Value as Json};
 
+pub use self::sorted::{write_sorted, write_sorted_object};
 use super::{
-    Decoded, Error, ISSUES_MAX, IssueKind,
+    DEPTH_MAX, Decoded, Error, ISSUES_MAX, Issue, IssueKind,
     decode::{json_to_proto, type_meta_text},
     duplicates::duplicate_keys,
     encode::{joined, proto_to_json, start, wrong},
@@ -50,11 +53,38 @@ pub(super) fn from_json(json: &[u8]) -> Result<Decoded, Error> {
         }
     }
     reader.end()?;
-    let mut issues = duplicate_keys(json)?;
-    let mut bytes = Vec::with_capacity(json.len());
-    if !matches!(metadata.as_slice(), b"" | b"null") {
+    others.values_mut().for_each(write_whole_numbers);
+    encode(&metadata, &others, duplicate_keys(json)?)
+}
+
+/// Equals [`from_json`] of the value's text. `None` if parsing that text could fail, or change a value.
+pub(super) fn from_value(value: &Json) -> Option<Decoded> {
+    let fields = value.as_object().filter(|_| survives_parsing(value, DEPTH_MAX))?;
+    if ["apiVersion", "kind"].into_iter().filter_map(|name| fields.get(name)).any(|text| !text.is_string()) {
+        return None;
+    }
+    encode(&serde_json::to_vec(&value["metadata"]).ok()?, fields, Vec::new()).ok()
+}
+
+fn survives_parsing(value: &Json, levels: usize) -> bool {
+    match value {
+        _ if levels == 0 => false,
+        // The parser replaces an object with such a key by the JSON in its text.
+        Json::Object(fields) => {
+            fields.iter().all(|(name, value)| !name.starts_with("$serde_json") && survives_parsing(value, levels - 1))
+        }
+        Json::Array(elements) => elements.iter().all(|element| survives_parsing(element, levels - 1)),
+        Json::Number(number) if number.is_f64() => number.as_f64().is_some_and(|float| float.fract() != 0.0),
+        _ => true,
+    }
+}
+
+/// `metadata` is JSON text or empty. Ignores apiVersion, kind and metadata in `fields`.
+fn encode(metadata: &[u8], fields: &Map<String, Json>, mut issues: Vec<Issue>) -> Result<Decoded, Error> {
+    let mut bytes = Vec::new();
+    if !matches!(metadata, b"" | b"null") {
         let decoded =
-            json_to_proto(schema().object_meta(), &metadata).map_err(|error| error.within(format_args!("metadata")))?;
+            json_to_proto(schema().object_meta(), metadata).map_err(|error| error.within(format_args!("metadata")))?;
         // Duplicates are known already.
         let unknown = decoded.issues.into_iter().filter(|issue| issue.kind == IssueKind::UnknownField);
         issues.extend(unknown.map(|mut issue| {
@@ -66,11 +96,11 @@ pub(super) fn from_json(json: &[u8]) -> Result<Decoded, Error> {
             wire::put_bytes(METADATA, &decoded.bytes, &mut bytes);
         }
     }
-    if !others.is_empty() {
-        let mut others = Json::Object(others);
-        others.sort_all_objects();
-        write_whole_numbers(&mut others);
-        wire::put_bytes(JSON, others.to_string().as_bytes(), &mut bytes);
+    let others = fields.iter().filter(|(name, _)| !matches!(name.as_str(), "apiVersion" | "kind" | "metadata"));
+    let mut json = Vec::with_capacity(1024);
+    write_sorted_object(others, &mut json);
+    if json != b"{}" {
+        wire::put_bytes(JSON, &json, &mut bytes);
     }
     Ok(Decoded { bytes, issues })
 }
@@ -144,9 +174,11 @@ fn copy_others(json: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use proptest::{collection::vec, prelude::*, sample::select};
+    use serde_json::json;
 
     use super::*;
-    use crate::codec::canonical;
+    use crate::codec::{canonical, value_to_proto};
 
     fn custom() -> crate::codec::MessageId {
         schema().custom_object()
@@ -188,5 +220,27 @@ mod tests {
         }
         assert!(json_to_proto(custom(), "[]".as_bytes()).is_err());
         assert!(json_to_proto(custom(), br#"{"metadata":{"name":1}}"#).is_err());
+    }
+
+    fn any_json() -> impl Strategy<Value = Json> {
+        let leaves = vec![json!(null), json!(true), json!(-3), json!(2.0), json!(2.5), json!("a"), json!("\u{8}\"é")];
+        select(leaves).prop_recursive(4, 40, 5, |inner| {
+            let name = select(vec!["spec", "kind", "metadata", "name", "a", "B", "\u{c}", ""]);
+            prop_oneof![
+                1 => vec(inner.clone(), 0..4).prop_map(Json::Array),
+                4 => vec((name, inner), 0..5).prop_map(|fields| fields.into_iter().collect::<Json>()),
+            ]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn value_is_encoded_like_its_text(value in any_json()) {
+            prop_assert_eq!(value_to_proto(custom(), &value), from_json(value.to_string().as_bytes()));
+            let (mut written, mut sorted) = (Vec::new(), value.clone());
+            write_sorted(&value, &mut written);
+            sorted.sort_all_objects();
+            prop_assert_eq!(written, sorted.to_string().into_bytes());
+        }
     }
 }

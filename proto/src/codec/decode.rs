@@ -48,6 +48,11 @@ pub fn json_to_proto(message: MessageId, json: &[u8]) -> Result<Decoded, Error> 
 /// # Errors
 /// As [`json_to_proto`].
 pub fn value_to_proto(message: MessageId, value: &serde_json::Value) -> Result<Decoded, Error> {
+    if message == schema().custom_object()
+        && let Some(decoded) = custom_object::from_value(value)
+    {
+        return Ok(decoded);
+    }
     json_to_proto(message, value.to_string().as_bytes())
 }
 

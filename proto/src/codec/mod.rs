@@ -16,6 +16,7 @@ mod text;
 
 use std::{borrow::Cow, fmt};
 
+pub use custom_object::{write_sorted, write_sorted_object};
 pub use decode::{json_to_proto, type_meta, value_to_proto};
 pub use duplicates::duplicate_keys;
 pub use encode::{proto_to_json, proto_to_value};

@@ -11,7 +11,7 @@ mod validate;
 use std::sync::{Arc, OnceLock};
 
 use model::structural::{Structural, Violation};
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 
 pub use self::definition::check_rules;
 use self::node::Node;
@@ -39,6 +39,17 @@ impl Rules {
         }
         let root = self.0.get_or_init(|| Node::compile(schema, true));
         root.as_ref().map_or_else(Findings::default, |root| validate::validate(root, schema, new, old))
+    }
+
+    /// As [`Rules::validate`], with the arguments and conditions of [`Structural::validate_fields`].
+    pub fn validate_fields(
+        &self,
+        schema: &Structural,
+        new: &Map<String, Json>,
+        old: Option<&Map<String, Json>>,
+    ) -> Findings {
+        let root = self.0.get_or_init(|| Node::compile(schema, true));
+        root.as_ref().map_or_else(Findings::default, |root| validate::validate_fields(root, schema, new, old))
     }
 }
 

@@ -1,8 +1,9 @@
 use expect_test::{Expect, expect};
 use model::structural::{Structural, Violation};
+use proptest::{collection::vec, option, prelude::*};
 use prost::Message;
 use proto::{codec, k8s::apiextensions::v1::JsonSchemaProps};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::{Rules, check_rules};
 
@@ -122,4 +123,46 @@ fn mistakes_in_rules_are_found_in_the_definition() {
         FieldValueForbidden schema.properties[spec].properties[names].items.x-kubernetes-validations[0].rule: Forbidden: contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema
         FieldValueForbidden schema: Forbidden: x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema exceeds budget by factor of more than 100x (try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, maps, and strings are declared)
     "#]].assert_eq(&lines(&check_rules(&schema, "schema")));
+}
+
+/// The fields of an object that may break the schema and the rules of [`BACKUP`].
+fn backup_fields() -> impl Strategy<Value = Json> {
+    let disk = ("a|b|c|much-too-long", 0..2_u8).prop_map(|(name, size)| json!({"name": name, "size": size}));
+    option::weighted(0.9, (0..2_u8, vec(disk, 0..3))).prop_map(|spec| match spec {
+        Some((keep, disks)) => json!({"spec": {"keep": keep, "least": 1, "disks": disks}}),
+        None => json!({}),
+    })
+}
+
+proptest! {
+    #[test]
+    fn fields_are_validated_like_whole_objects(new in backup_fields(), other in backup_fields()) {
+        let (schema, rules) = (schema(&[BACKUP, "required: [metadata, spec]"].concat()), Rules::default());
+        prop_assert!(!schema.needs_whole_object());
+        let whole = |fields: &Json, version: &str| {
+            let mut whole = fields.clone();
+            whole["metadata"] = json!({"resourceVersion": version});
+            whole
+        };
+        for old in [None, Some(&new), Some(&other)] {
+            let (whole_new, whole_old) = (whole(&new, ""), old.map(|old| whole(old, "1")));
+            let (new, old) = (new.as_object().unwrap(), old.and_then(Json::as_object));
+            prop_assert_eq!(schema.validate_fields(new, old), schema.validate(&whole_new, whole_old.as_ref()));
+            let expected = rules.validate(&schema, &whole_new, whole_old.as_ref());
+            prop_assert_eq!(rules.validate_fields(&schema, new, old), expected);
+        }
+    }
+}
+
+#[test]
+fn restrictions_of_the_root_or_the_name_need_the_whole_object() {
+    for restriction in [
+        "x-kubernetes-validations: [{rule: 'true'}]",
+        "maxProperties: 3",
+        "anyOf: [{required: [spec]}]",
+        "properties: {kind: {type: string, enum: [Backup]}}",
+        "properties: {metadata: {type: object, properties: {name: {type: string, maxLength: 5}}}}",
+    ] {
+        assert!(schema(&format!("type: object\n{restriction}")).needs_whole_object(), "{restriction}");
+    }
 }

@@ -23,6 +23,27 @@ pub(super) fn validate(root: &Node, schema: &Structural, new: &Json, old: Option
     validation.findings
 }
 
+/// For a changed object whose root has no rules of its own.
+pub(super) fn validate_fields(
+    root: &Node,
+    schema: &Structural,
+    new: &Map<String, Json>,
+    old: Option<&Map<String, Json>>,
+) -> Findings {
+    let mut validation = Validation { path: Vec::new(), cost_left: REQUEST_COST_MAX, findings: Findings::default() };
+    for (name, new) in new {
+        let Some((node, schema, segment)) = rules_of_field(root, schema, name) else { continue };
+        let old = old.and_then(|old| old.get(name));
+        let part = Part { schema, new, old, before: old.map(|old| Before { schema, new, old }), around: None };
+        validation.path.push(segment);
+        if validation.visit(node, part).is_err() {
+            break;
+        }
+        validation.path.pop();
+    }
+    validation.findings
+}
+
 /// How the default of a schema breaks the schema's rules, as a value that stays and as a new one. `field` is where it stands.
 pub(super) fn validate_default(schema: &Structural, field: &str, cost_left: &mut u64) -> Vec<Violation> {
     let Some(default) = schema.default.as_deref() else { return Vec::new() };
@@ -133,13 +154,7 @@ impl<'a> Validation<'a> {
 
     fn visit_fields(&mut self, node: &'a Node, part: Part<'a>, fields: &'a Map<String, Json>) -> Result<(), Stopped> {
         for (name, value) in fields {
-            let (node, schema, segment) = match (node.properties.get(name), part.schema.properties.get(name)) {
-                (Some(node), Some(schema)) => (node, schema, Segment::Field(name)),
-                _ => match (node.additional.as_deref(), &part.schema.additional_properties) {
-                    (Some(node), Additional::Typed(schema)) => (node, &**schema, Segment::Key(name)),
-                    _ => continue,
-                },
-            };
+            let Some((node, schema, segment)) = rules_of_field(node, part.schema, name) else { continue };
             let mut inner = part.inner(schema, value, part.old.and_then(|old| old.get(name)));
             if self.path.is_empty() && matches!(name.as_str(), "apiVersion" | "kind") {
                 // Old and new objects are shown in the same version, so equality says nothing.
@@ -306,6 +321,20 @@ impl<'a> Validation<'a> {
         // As Kubernetes names the object itself.
         if field.is_empty() { "<nil>".to_owned() } else { field }
     }
+}
+
+fn rules_of_field<'a>(
+    node: &'a Node,
+    schema: &'a Structural,
+    name: &'a str,
+) -> Option<(&'a Node, &'a Structural, Segment<'a>)> {
+    if let Some(node) = node.properties.get(name)
+        && let Some(schema) = schema.properties.get(name)
+    {
+        return Some((node, schema, Segment::Field(name)));
+    }
+    let Additional::Typed(values) = &schema.additional_properties else { return None };
+    Some((node.additional.as_deref()?, &**values, Segment::Key(name)))
 }
 
 fn shown_rule(rule: &Rule) -> &str {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use objects::json;
 use serde_json::{Map as Fields, Value as Json};
 
 use super::{Key, Text, Value};
@@ -151,7 +152,7 @@ impl<'a> Map<'a> {
             (Self::New(fields), _) => fields.get(key).cloned(),
             (Self::Domains(fields), _) => Some(fields.get(key).cloned().unwrap_or_else(|| Value::map(BTreeMap::new()))),
             (Self::Json(fields, shape), Key::String(name)) => {
-                fields.get(&**name).map(|value| Value::of_json(value, shape))
+                json::field(fields, name).map(|value| Value::of_json(value, shape))
             }
             (Self::Object(fields, shape), Key::String(name)) => {
                 let (name, shape) = match shape.field(name) {
@@ -160,7 +161,7 @@ impl<'a> Map<'a> {
                     None => return None,
                 };
                 // The null of an object's field counts as missing.
-                fields.get(name).filter(|value| !value.is_null()).map(|value| Value::of_json(value, shape))
+                json::field(fields, name).filter(|value| !value.is_null()).map(|value| Value::of_json(value, shape))
             }
             _ => None,
         }
@@ -204,7 +205,7 @@ impl<'a> Map<'a> {
         if let (Self::Object(fields, shape), Self::Object(others, other_shape)) = (self, other) {
             // Fields that expressions cannot name count too.
             for (name, value) in *fields {
-                let Some(other) = others.get(name) else { return Ok(false) };
+                let Some(other) = json::field(others, name) else { return Ok(false) };
                 let value = Value::of_json(value, shape.shape_of(name));
                 if !value.equals(&Value::of_json(other, other_shape.shape_of(name)), meter)? {
                     return Ok(false);

@@ -1,5 +1,6 @@
 //! Sets the defaults of a schema.
 
+use objects::json::field;
 use serde_json::{Map, Value};
 
 use super::Structural;
@@ -41,12 +42,14 @@ fn set_in_fields(schema: &Structural, fields: &mut Map<String, Value>, added: &m
     }
     for (name, property) in &schema.properties {
         let Some(default) = property.default.as_deref() else { continue };
-        if !fields.contains_key(name) && is_within_size(name.len() + NAME_SIZE, default, added) {
+        if field(fields, name).is_none() && is_within_size(name.len() + NAME_SIZE, default, added) {
             fields.insert(name.clone(), default.clone());
         }
     }
     for (name, value) in fields {
-        if let Some(inner) = schema.field(name) {
+        if matches!(value, Value::Null | Value::Array(_) | Value::Object(_))
+            && let Some(inner) = schema.field(name)
+        {
             replace_null(inner, value, added);
             set(inner, value, added);
         }

@@ -22,13 +22,7 @@ pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, foun
             if schema.is_embedded_resource {
                 validate_object(fields, path, found);
             }
-            for (name, value) in fields {
-                match (schema.properties.get(name), schema.field(name)) {
-                    (Some(property), _) => validate(property, value, &path.field(name), found),
-                    (None, Some(schema)) => validate(schema, value, &path.key(name), found),
-                    (None, None) => {}
-                }
-            }
+            validate_fields(schema, fields, path, found);
         }
         Value::Array(elements) => {
             let Some(items) = schema.items.as_deref() else { return };
@@ -37,6 +31,21 @@ pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, foun
             }
         }
         _ => {}
+    }
+}
+
+pub(super) fn validate_fields(
+    schema: &Structural,
+    fields: &Map<String, Value>,
+    path: &Path<'_>,
+    found: &mut Vec<Violation>,
+) {
+    for (name, value) in fields {
+        match (schema.properties.get(name), schema.field(name)) {
+            (Some(property), _) => validate(property, value, &path.field(name), found),
+            (None, Some(schema)) => validate(schema, value, &path.key(name), found),
+            (None, None) => {}
+        }
     }
 }
 

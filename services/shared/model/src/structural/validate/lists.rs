@@ -1,11 +1,16 @@
 //! Lists whose elements are unique: of the types `set` and `map`.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::{collections::HashMap, hash::Hash};
 
 use serde_json::{Map, Value};
 
 use super::{
-    super::{ListType, Structural, Violation, path::Path, violation},
+    super::{
+        ListType, Structural, Violation,
+        path::Path,
+        unchanged::{ElementKey, sorted_text},
+        violation,
+    },
     REPORTED_MAX,
 };
 
@@ -17,17 +22,15 @@ pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, foun
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                match (schema.properties.get(name), schema.field(name)) {
-                    (Some(property), _) => validate(property, value, &path.field(name), found),
-                    (None, Some(schema)) => validate(schema, value, &path.key(name), found),
-                    (None, None) => {}
-                }
+                validate_field(schema, name, value, path, found);
             }
         }
         Value::Array(elements) => {
             match schema.list_type {
                 ListType::Atomic => {}
-                ListType::Set => duplicates(elements.iter().map(Cow::Borrowed), path, found),
+                ListType::Set => {
+                    duplicates(elements.iter().map(sorted_text), |index| elements[index].clone(), path, found)
+                }
                 ListType::Map => validate_map(schema, elements, path, found),
             }
             if let Some(items) = schema.items.as_deref() {
@@ -40,32 +43,49 @@ pub(super) fn validate(schema: &Structural, value: &Value, path: &Path<'_>, foun
     }
 }
 
+/// As [`validate`], for one field of the object with this schema and path.
+pub(super) fn validate_field(
+    schema: &Structural,
+    name: &str,
+    value: &Value,
+    path: &Path<'_>,
+    found: &mut Vec<Violation>,
+) {
+    if !value.is_array() && !value.is_object() {
+        return;
+    }
+    if let Some(property) = schema.properties.get(name) {
+        validate(property, value, &path.field(name), found);
+    } else if let Some(values) = schema.field(name) {
+        validate(values, value, &path.key(name), found);
+    }
+}
+
 fn validate_map(schema: &Structural, elements: &[Value], path: &Path<'_>, found: &mut Vec<Violation>) {
     if let Some(index) = elements.iter().position(|element| !element.is_null() && !element.is_object()) {
         let detail = "must be an object for an array of list-type map";
         found.push(violation::invalid(path.index(index).to_string(), &elements[index], detail));
         return;
     }
-    let keys = elements.iter().map(|element| Cow::Owned(key_of(&schema.list_map_keys, element)));
-    duplicates(keys, path, found);
+    let names = schema.list_map_keys.as_slice();
+    let keys = elements.iter().map(|element| ElementKey { names, element });
+    duplicates(keys, |index| key_of(names, &elements[index]), path, found);
 }
 
-/// Reports a value once, at its second place.
-fn duplicates<'a>(values: impl Iterator<Item = Cow<'a, Value>>, path: &Path<'_>, found: &mut Vec<Violation>) {
-    let mut seen: HashMap<String, usize> = HashMap::new();
-    for (index, value) in values.enumerate() {
-        let times = seen.entry(identity(&value)).or_default();
+/// Reports a key once, at its second place. `shown` returns the value for the message about an index.
+fn duplicates<K: Hash + Eq>(
+    keys: impl ExactSizeIterator<Item = K>,
+    shown: impl Fn(usize) -> Value,
+    path: &Path<'_>,
+    found: &mut Vec<Violation>,
+) {
+    let mut seen: HashMap<K, usize> = HashMap::with_capacity(keys.len());
+    for (index, key) in keys.enumerate() {
+        let times = seen.entry(key).or_default();
         *times += 1;
         if *times == 2 && found.len() < REPORTED_MAX {
-            found.push(violation::duplicate(path.index(index).to_string(), &value));
+            found.push(violation::duplicate(path.index(index).to_string(), &shown(index)));
         }
-    }
-}
-
-fn identity(value: &Value) -> String {
-    match value {
-        Value::Array(_) | Value::Object(_) => objects::json::sorted(value.clone()).to_string(),
-        scalar => scalar.to_string(),
     }
 }
 

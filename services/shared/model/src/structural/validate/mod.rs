@@ -2,11 +2,12 @@
 
 mod defaults;
 mod embedded;
+mod fields;
 mod formats;
 mod lists;
 mod values;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 pub use self::formats::is_known_format;
 use super::{
@@ -27,34 +28,16 @@ impl Structural {
         if self.contents.has_embedded_resources {
             embedded::validate(self, new, &Path::Root, &mut violations);
         }
-        self.validate_lists(new, old, &mut violations);
+        if let Some(fields) = new.as_object() {
+            violations.extend(self.added_duplicates(fields, old.and_then(Value::as_object)));
+        }
         violations
     }
 
     /// As [`Structural::validate`], for an update of the status: the rest of the object is as it was.
     pub fn validate_status(&self, new: &Value, old: &Value) -> Vec<Violation> {
-        let mut violations = match (self.field("status"), new.get("status")) {
-            (Some(schema), Some(status)) => values::violations(schema, status, old.get("status"), "status"),
-            _ => Vec::new(),
-        };
-        self.validate_lists(new, Some(old), &mut violations);
-        violations
-    }
-
-    /// Lists of unique elements; an object that has duplicates already may keep them.
-    fn validate_lists(&self, new: &Value, old: Option<&Value>, violations: &mut Vec<Violation>) {
-        if !self.contents.has_unique_lists {
-            return;
-        }
-        let duplicates = |object: &Value| {
-            let mut found = Vec::new();
-            lists::validate(self, object, &Path::Root, &mut found);
-            found
-        };
-        let found = duplicates(new);
-        if !found.is_empty() && old.is_none_or(|old| duplicates(old).is_empty()) {
-            violations.extend(found);
-        }
+        let empty = Map::new();
+        self.validate_status_fields(new.as_object().unwrap_or(&empty), old.as_object().unwrap_or(&empty))
     }
 }
 

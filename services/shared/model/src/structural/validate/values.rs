@@ -1,6 +1,7 @@
 //! Types, bounds, patterns, formats and alternatives, with the messages of Kubernetes' validator.
 
-use serde_json::Value;
+use objects::json;
+use serde_json::{Map, Value};
 
 use super::{
     super::{
@@ -24,11 +25,19 @@ pub(super) fn violations(schema: &Structural, new: &Value, old: Option<&Value>, 
     if !Rules::Structural(schema).is_unchanged(new, old) {
         validator.check(Rules::Structural(schema), new, old, &Path::Root, &mut result);
     }
-    if validator.steps > STEPS_MAX {
-        let detail = "the object takes too long to validate: it has too many values for the alternatives in its schema";
-        result.violations.push(violation::invalid(NOWHERE.to_owned(), &Value::from(""), detail));
-    }
-    result.violations
+    validator.finish(result)
+}
+
+/// Validates the fields of a whole object.
+pub(super) fn violations_in_fields(
+    schema: &Structural,
+    new: &Map<String, Value>,
+    old: Option<&Map<String, Value>>,
+) -> Vec<Violation> {
+    let mut validator = Validator { prefix: "", steps: 0 };
+    let mut result = Outcome::default();
+    validator.check_fields(Rules::Structural(schema), new, old, &Path::Root, &mut result);
+    validator.finish(result)
 }
 
 /// A schema with or without structure.
@@ -121,6 +130,15 @@ struct Validator<'a> {
 }
 
 impl<'a> Validator<'a> {
+    fn finish(self, mut result: Outcome) -> Vec<Violation> {
+        if self.steps > STEPS_MAX {
+            let detail =
+                "the object takes too long to validate: it has too many values for the alternatives in its schema";
+            result.violations.push(violation::invalid(NOWHERE.to_owned(), &Value::from(""), detail));
+        }
+        result.violations
+    }
+
     /// The path in the object, for the cause.
     fn field(&self, path: &Path<'_>) -> String {
         match (self.prefix, path.dotted()) {
@@ -164,7 +182,7 @@ impl<'a> Validator<'a> {
         }
         match new {
             Value::Array(elements) => self.check_elements(rules, elements, old, path, out),
-            Value::Object(fields) => self.check_fields(rules, fields, old, path, out),
+            Value::Object(fields) => self.check_fields(rules, fields, old.and_then(Value::as_object), path, out),
             _ => {}
         }
         out.matches += 1;
@@ -332,8 +350,8 @@ impl<'a> Validator<'a> {
     fn check_fields(
         &mut self,
         rules: Rules<'_>,
-        fields: &serde_json::Map<String, Value>,
-        old: Option<&Value>,
+        fields: &Map<String, Value>,
+        old: Option<&Map<String, Value>>,
         path: &Path<'_>,
         out: &mut Outcome,
     ) {
@@ -349,14 +367,14 @@ impl<'a> Validator<'a> {
         if rules.has_inner() {
             for (name, value) in fields {
                 let Some(inner) = rules.field(name) else { continue };
-                let old = old.and_then(|old| old.get(name));
+                let old = old.and_then(|old| json::field(old, name));
                 if !inner.is_unchanged(value, old) {
                     self.check(inner, value, old, &path.field(name), out);
                 }
             }
         }
         for name in validation.iter().flat_map(|found| &found.required) {
-            if !fields.contains_key(name) {
+            if json::field(fields, name).is_none() {
                 out.push(violation::required(self.field(&path.field(name))));
             }
         }

@@ -2,16 +2,25 @@
 
 use std::any::Any;
 
-use apiserver_request::GroupVersionKind;
-use prost::Message;
+use apiserver_request::{GroupVersionKind, protobuf_field};
+use prost::{
+    Message,
+    encoding::{bytes, message},
+};
 use proto::{
-    codec::{proto_to_value, schema},
+    codec::{proto_to_value, schema, write_sorted_object},
     forestay::api::v1::CustomObject,
     k8s::meta::v1::ObjectMeta,
 };
 use serde_json::{Map, Value};
 
 use crate::{AnyObject, DecodeError};
+
+/// Field numbers of `CustomObject`.
+const METADATA: u32 = 1;
+const JSON: u32 = 2;
+/// The field number in `ObjectMeta`.
+const MANAGED_FIELDS: u32 = 17;
 
 /// The metadata and all other fields.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -25,25 +34,19 @@ impl CustomValue {
     /// If the bytes are not a `CustomObject`, or its JSON is no object.
     pub fn decode(raw: &[u8]) -> Result<Self, DecodeError> {
         let CustomObject { metadata, json } = CustomObject::decode(raw)?;
-        let fields = match json.as_ref() {
-            b"" => Map::new(),
-            json => serde_json::from_slice(json)?,
+        let fields = match std::str::from_utf8(&json) {
+            Ok("") => Map::new(),
+            // Saves a UTF-8 check for each string.
+            Ok(text) => serde_json::from_str(text)?,
+            Err(_) => serde_json::from_slice(&json)?,
         };
         Ok(Self { meta: metadata.unwrap_or_default(), fields })
     }
 
-    /// The whole object as JSON.
+    /// A copy of the whole object without managedFields, which schemas and rules cannot read.
     pub(crate) fn to_json(&self, gvk: GroupVersionKind) -> Value {
-        let metadata = proto_to_value(schema().object_meta(), &self.meta.encode_to_vec(), None).unwrap_or_default();
-        self.with_metadata(gvk, metadata)
-    }
-
-    /// As [`Self::to_json`], without the metadata's fields: for rules that do not look at them.
-    pub(crate) fn to_json_without_metadata(&self, gvk: GroupVersionKind) -> Value {
-        self.with_metadata(gvk, Value::Object(Map::new()))
-    }
-
-    fn with_metadata(&self, gvk: GroupVersionKind, metadata: Value) -> Value {
+        let metadata = protobuf_field::without(&self.meta.encode_to_vec(), &[MANAGED_FIELDS]);
+        let metadata = proto_to_value(schema().object_meta(), &metadata, None).unwrap_or_default();
         let mut whole = Map::new();
         whole.insert("apiVersion".to_owned(), gvk.api_version.into());
         whole.insert("kind".to_owned(), gvk.kind.into());
@@ -93,15 +96,16 @@ impl AnyObject for CustomValue {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let json = if self.fields.is_empty() {
-            Vec::new()
-        } else {
-            // Equal objects are equal bytes.
-            let mut fields = Value::Object(self.fields.clone());
-            fields.sort_all_objects();
-            fields.to_string().into_bytes()
-        };
-        CustomObject { metadata: Some(self.meta.clone()), json: json.into() }.encode_to_vec()
+        let mut json = Vec::with_capacity(1024);
+        // Equal objects are equal bytes.
+        write_sorted_object(&self.fields, &mut json);
+        let mut encoded =
+            Vec::with_capacity(message::encoded_len(METADATA, &self.meta) + bytes::encoded_len(JSON, &json));
+        message::encode(METADATA, &self.meta, &mut encoded);
+        if !self.fields.is_empty() {
+            bytes::encode(JSON, &json, &mut encoded);
+        }
+        encoded
     }
 
     fn duplicate(&self) -> Box<dyn AnyObject> {

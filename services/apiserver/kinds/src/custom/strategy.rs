@@ -3,12 +3,16 @@
 use std::{any::Any, collections::BTreeSet, sync::LazyLock};
 
 use apiserver_request::{Causes, GroupVersionKind};
-use expressions::rules::Rules;
+use expressions::rules::{Findings, Rules};
 use model::{
     structural::{Structural, Violation, rules_blocked},
     table::custom::CustomPrinter,
 };
-use objects::{finalizer, validate};
+use objects::{
+    finalizer,
+    json::{are_equal, are_equal_objects},
+    validate,
+};
 use proto::{
     codec::ResourceInfo,
     k8s::{
@@ -85,7 +89,7 @@ impl CustomStrategy {
 
     /// Removes unknown fields and sets defaults; returns the unknown ones.
     fn complete(&self, object: &mut CustomValue) -> Vec<String> {
-        let mut whole = object.to_json_without_metadata(self.gvk);
+        let mut whole = Value::Object(std::mem::take(&mut object.fields));
         let unknown = self.schema.prune(&mut whole);
         self.schema.set_defaults(&mut whole);
         object.set_fields(whole);
@@ -100,19 +104,30 @@ impl CustomStrategy {
 
     fn check(&self, new: &dyn AnyObject, old: Option<&dyn AnyObject>, causes: &mut Causes) {
         self.check_scale(new, old, causes);
-        let new = custom(new).to_json(self.gvk);
-        let old = old.map(|old| custom(old).to_json(self.gvk));
-        let violations = self.schema.validate(&new, old.as_ref());
-        self.check_rules(violations, &new, old.as_ref(), causes);
+        let (new, old) = (custom(new), old.map(custom));
+        if self.needs_whole_objects(new, old) {
+            let (new, old) = (new.to_json(self.gvk), old.map(|old| old.to_json(self.gvk)));
+            let violations = self.schema.validate(&new, old.as_ref());
+            self.check_rules(violations, || self.rules.validate(&self.schema, &new, old.as_ref()), causes);
+        } else {
+            let (new, old) = (&new.fields, old.map(|old| &old.fields));
+            let violations = self.schema.validate_fields(new, old);
+            self.check_rules(violations, || self.rules.validate_fields(&self.schema, new, old), causes);
+        }
+    }
+
+    /// Equal metadata matters for ratcheting. In a request, only the old object has a resourceVersion.
+    fn needs_whole_objects(&self, new: &CustomValue, old: Option<&CustomValue>) -> bool {
+        self.schema.needs_whole_object() || old.is_some_and(|old| old.meta == new.meta)
     }
 
     /// Adds what the rules in CEL say, if the object is valid enough for them.
-    fn check_rules(&self, mut violations: Vec<Violation>, new: &Value, old: Option<&Value>, causes: &mut Causes) {
+    fn check_rules(&self, mut violations: Vec<Violation>, evaluate: impl FnOnce() -> Findings, causes: &mut Causes) {
         if self.schema.contents.has_rules {
             match rules_blocked(&violations) {
                 Some(blocked) => violations.push(blocked),
                 None => {
-                    let findings = self.rules.validate(&self.schema, new, old);
+                    let findings = evaluate();
                     findings.warnings.into_iter().for_each(|text| causes.warn(text));
                     violations.extend(findings.violations);
                 }
@@ -198,16 +213,23 @@ impl DynStrategy for CustomStrategy {
     fn prepare_update(&self, new: &mut dyn AnyObject, old: &dyn AnyObject) -> bool {
         let (new, old) = (custom_mut(new), custom(old));
         if self.has_status {
-            set_status(new, old.fields.get("status").cloned());
+            let sent = new.fields.get_mut("status").map(Value::take);
+            set_status(new, old.fields.get("status").map(|stored| copy_of(stored, sent)));
         }
-        new.fields != old.fields
+        !are_equal_objects(&new.fields, &old.fields)
     }
 
     fn prepare_status(&self, new: &mut dyn AnyObject, old: &dyn AnyObject) {
-        self.complete(custom_mut(new));
         let (new, old) = (custom_mut(new), custom(old));
-        let status = new.fields.shift_remove("status");
-        new.fields.clone_from(&old.fields);
+        let mut sent = std::mem::take(&mut new.fields);
+        set_status(new, sent.swap_remove("status"));
+        self.complete(new);
+        let status = new.fields.swap_remove("status");
+        new.fields.clear();
+        for (name, stored) in &old.fields {
+            let kept = if name == "status" { Value::Null } else { copy_of(stored, sent.swap_remove(name)) };
+            new.fields.insert(name.clone(), kept);
+        }
         set_status(new, status);
         new.meta.labels.clone_from(&old.meta.labels);
         new.meta.annotations.clone_from(&old.meta.annotations);
@@ -224,8 +246,15 @@ impl DynStrategy for CustomStrategy {
     fn validate_status(&self, new: &Draft, old: &dyn AnyObject, causes: &mut Causes) {
         let new = new.object();
         self.check_scale(new, Some(old), causes);
-        let (new, old) = (custom(new).to_json(self.gvk), custom(old).to_json(self.gvk));
-        self.check_rules(self.schema.validate_status(&new, &old), &new, Some(&old), causes);
+        let (new, old) = (custom(new), custom(old));
+        let evaluate = || {
+            if self.needs_whole_objects(new, Some(old)) {
+                self.rules.validate(&self.schema, &new.to_json(self.gvk), Some(&old.to_json(self.gvk)))
+            } else {
+                self.rules.validate_fields(&self.schema, &new.fields, Some(&old.fields))
+            }
+        };
+        self.check_rules(self.schema.validate_status_fields(&new.fields, &old.fields), evaluate, causes);
     }
 
     /// Follows `generateWarningsFromObj`.
@@ -277,6 +306,11 @@ impl DynStrategy for CustomStrategy {
     fn ttl_seconds(&self) -> i64 {
         0
     }
+}
+
+/// Reuses `sent` if it is equal, which it is after most patches.
+fn copy_of(stored: &Value, sent: Option<Value>) -> Value {
+    sent.filter(|sent| are_equal(sent, stored)).unwrap_or_else(|| stored.clone())
 }
 
 fn set_status(object: &mut CustomValue, status: Option<Value>) {

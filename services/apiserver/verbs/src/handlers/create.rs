@@ -268,7 +268,7 @@ impl Api {
                 }
             } else {
                 let namespace = &draft.meta().namespace;
-                let new = Version { meta: draft.meta(), raw: &raw };
+                let new = Version::of(draft.object(), &raw);
                 let write = Write {
                     history: self.record_change(state, registered, (None, Some(new)), Some(&value))?,
                     key: keys::object(info, namespace, &draft.meta().name),

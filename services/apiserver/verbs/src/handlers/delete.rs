@@ -112,7 +112,7 @@ impl Api {
                     return Ok(DeleteResult { object: written_object(info, raw, entry.revision)?, gone: is_gone });
                 }
                 let value = if is_gone { None } else { Some(self.to_storage(registered, &raw).await?) };
-                let last = Version { meta: old.meta(), raw: &entry.raw };
+                let last = Version::of(&*old, &entry.raw);
                 let write = Write {
                     history: self.record_change(caller.state, registered, (Some(last), None), value.as_ref())?,
                     key: entry.key.clone(),

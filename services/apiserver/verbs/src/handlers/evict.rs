@@ -97,7 +97,7 @@ impl Api {
                 return written_object(pods.info, raw, entry.revision);
             }
             let value = if is_gone { None } else { Some(to_storage(pods.info, &raw)?) };
-            let last = crate::version::Version { meta: old.meta(), raw: &entry.raw };
+            let last = crate::version::Version::of(&*old, &entry.raw);
             let write = Write {
                 history: self.record_change(state, pods, (Some(last), None), value.as_ref())?,
                 key: entry.key.clone(),

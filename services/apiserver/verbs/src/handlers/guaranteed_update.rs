@@ -330,8 +330,7 @@ impl Api {
             Box::pin(self.handle_allocation_conflict(allocation, registered, new, &key)).await?;
             return Ok(None);
         }
-        let versions =
-            (Some(Version { meta: old.meta(), raw: &entry.raw }), Some(Version { meta: new.meta(), raw: &raw }));
+        let versions = (Some(Version::of(old, &entry.raw)), Some(Version::of(new, &raw)));
         // A write to a status can also change labels and annotations.
         let is_declared = request.scope == UpdateScope::Spec
             || (&old.meta().labels, &old.meta().annotations) != (&new.meta().labels, &new.meta().annotations);

@@ -160,6 +160,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::history::custom::extend_difference;
 
     fn reverted(before: &Value, after: &Value, present: Value) -> (Value, Vec<String>) {
         let ((before, after), mut conflicts) = (difference(before, after), Vec::new());
@@ -191,6 +192,28 @@ mod tests {
             assert_eq!(reverted(&before, &after, after.clone()), (before.clone(), Vec::new()), "{after}");
             let (old, new) = difference(&before, &after);
             assert_eq!(model::patch::merge(&before, merge_patch(&old, &new).to_string().as_bytes()).unwrap(), after);
+        }
+    }
+
+    #[test]
+    fn decoded_custom_objects_have_the_same_difference() {
+        fn outline(value: &Value) -> Value {
+            let Value::Object(fields) = value else { return Value::Null };
+            fields.iter().map(|(name, value)| (name.clone(), outline(value))).collect()
+        }
+        let mut random = StdRng::seed_from_u64(test_seeds::seed(1));
+        for round in 0..1000 {
+            let (mut own, other) = (object(&mut random, 3), object(&mut random, 3));
+            let mut expected = if round < 500 { difference(&own, &other).0 } else { difference(&other, &own).1 };
+            let mut part = json!({});
+            if random.random_bool(0.5) {
+                part["metadata"] = json!({});
+                expected["metadata"] = json!({});
+            }
+            own["status"] = json!(1);
+            let text = extend_difference(&mut part, own.as_object().unwrap(), other.as_object().unwrap());
+            assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);
+            assert_eq!(part, outline(&expected));
         }
     }
 

@@ -3,6 +3,7 @@
 //! A record has the fields that its write changed, before and after. The past is the present with later records reverted.
 
 mod claims;
+mod custom;
 mod dependents;
 mod difference;
 mod helm;

@@ -24,6 +24,7 @@ use proto::{
 use serde_json::Value;
 
 use super::{
+    custom::extend_difference,
     difference::{difference, remove_annotations},
     helm_tag::{Tag, digest},
     owners::{UNDECLARED_ANNOTATIONS, ownership_change},
@@ -56,6 +57,8 @@ const DERIVED: [(&str, &str); 6] = [
 /// Metadata that the server and controllers keep.
 const UNDECLARED: [&str; 4] = ["deletionGracePeriodSeconds", "deletionTimestamp", "finalizers", "generation"];
 const MANAGED_FIELDS: &[u32] = &[1, 17];
+/// The fields of a custom object other than its metadata.
+const CUSTOM_JSON: &[u32] = &[2];
 
 /// The first byte of a record.
 const PLAIN: u8 = 0;
@@ -203,7 +206,12 @@ impl Api {
         {
             return Ok(None);
         }
-        let (operation, (before, after)) = match (old, new) {
+        let custom = old.and_then(|old| old.custom_fields).zip(new.and_then(|new| new.custom_fields));
+        let (operation, (mut before, mut after)) = match (old, new) {
+            (Some(old), Some(new)) if custom.is_some() => {
+                let [old, new] = [old, new].map(|one| declared(info, &protobuf_field::without(one.raw, CUSTOM_JSON)));
+                (Operation::Update, difference(&old?, &new?))
+            }
             (Some(old), Some(new)) => {
                 (Operation::Update, difference(&declared(info, old.raw)?, &declared(info, new.raw)?))
             }
@@ -213,13 +221,16 @@ impl Api {
             }
             (None, _) => (Operation::Create, (Value::Null, Value::Null)),
         };
+        let texts = custom
+            .map(|(old, new)| [extend_difference(&mut before, old, new), extend_difference(&mut after, new, old)]);
+        let is_unchanged = texts.as_ref().map_or_else(|| before == after, |[before, after]| before == after);
         let new_owners = new.map_or(&[][..], |new| &new.meta.managed_fields);
         let ownership = old.map(|old| ownership_change(&old.meta.managed_fields, new_owners));
         let changes_only_owners = || {
             let [old, new] = [old, new].map(|one| one.map(|one| protobuf_field::without(one.raw, MANAGED_FIELDS)));
             old == new && ownership != Some(OwnershipChange::default())
         };
-        if operation == Operation::Update && before == after && !changes_only_owners() {
+        if operation == Operation::Update && is_unchanged && !changes_only_owners() {
             return Ok(None);
         }
         let is_withheld = object.is("", "secrets") && !self.keeps_secret_values();
@@ -235,7 +246,9 @@ impl Api {
         let mut change =
             Change { api_version, kind, terminating, restored_uid, ownership, ..change_by(state, operation) };
         let is_state = is_state(&object, &change, [&before, &after], controller_of(meta).is_some());
-        if operation != Operation::Create {
+        if let Some(texts) = texts {
+            [change.before, change.after] = texts;
+        } else if operation != Operation::Create {
             let mut parts = [before, after];
             if is_withheld {
                 withhold(&mut change, &mut parts);

@@ -32,7 +32,8 @@ impl Search<'_> {
                 let mut seen = BTreeSet::new();
                 while let Some(key) = self.reader.next_key(&mut first)? {
                     let dot = if outer == 0 { "" } else { "." };
-                    let _ = write!(self.path, "{dot}{}", abridged(&key));
+                    self.path.push_str(dot);
+                    self.path.push_str(&abridged(&key));
                     if !seen.insert(key.clone()) && self.found.len() < ISSUES_MAX {
                         self.found.push(Issue {
                             path: self.path.clone(),

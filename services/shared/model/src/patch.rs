@@ -5,13 +5,15 @@
 
 mod elements;
 mod operations;
+mod reach;
 mod shape;
 mod strategic;
 mod three_way;
 
-use proto::codec::MessageId;
+use proto::codec::{self, MessageId};
 use serde_json::Value;
 
+use reach::Reach;
 use shape::Shape;
 
 /// Why a patch cannot be applied.
@@ -65,7 +67,61 @@ pub fn merge(object: &Value, patch: &[u8]) -> Result<Value, Error> {
 /// # Errors
 /// If the patch is not a JSON object, or has an unknown or misplaced directive.
 pub fn strategic(message: MessageId, object: &Value, patch: &[u8]) -> Result<Value, Error> {
-    strategic::apply(Shape::Message(message), object, &parsed(patch)?)
+    strategic::apply(Shape::Message(message), object.clone(), &parsed(patch)?)
+}
+
+/// A parsed merge patch or strategic merge patch for encoded objects of one message.
+///
+/// Convert the result of [`Self::select`] to JSON, patch it, encode it, and [`Self::splice`] it into the object.
+#[derive(Debug)]
+pub struct MergePatch {
+    message: MessageId,
+    document: Value,
+    reach: Reach,
+}
+
+impl MergePatch {
+    /// # Errors
+    /// Returns an error if the patch is not a JSON object.
+    pub fn parse(message: MessageId, patch: &[u8]) -> Result<Self, Error> {
+        let document = parsed(patch)?;
+        let reach = document.as_object().map_or(Reach::Whole, |fields| Reach::of(message, fields));
+        Ok(Self { message, document, reach })
+    }
+
+    pub fn document(&self) -> &Value {
+        &self.document
+    }
+
+    /// The encoded object without the fields that the patch does not read.
+    ///
+    /// # Errors
+    /// Returns an error if the object is malformed.
+    pub fn select(&self, stored: &[u8]) -> Result<Vec<u8>, codec::Error> {
+        self.reach.select(stored)
+    }
+
+    /// As [`merge`].
+    pub fn apply(&self, mut object: Value) -> Value {
+        json_patch::merge(&mut object, &self.document);
+        object
+    }
+
+    /// As [`strategic()`].
+    ///
+    /// # Errors
+    /// Returns an error for an unknown or misplaced directive.
+    pub fn apply_strategic(&self, object: Value) -> Result<Value, Error> {
+        strategic::apply(Shape::Message(self.message), object, &self.document)
+    }
+
+    /// The whole encoded object, given its patched selection.
+    ///
+    /// # Errors
+    /// Returns an error if either is malformed.
+    pub fn splice(&self, stored: &[u8], patched: &[u8]) -> Result<Vec<u8>, codec::Error> {
+        self.reach.splice(stored, patched)
+    }
 }
 
 /// The three-way merge of `apply`: the strategic merge patch that updates `current` to what `modified` declares.

@@ -3,3 +3,4 @@
 
 mod fuzz;
 mod managed_fields;
+mod skipped_work;

@@ -7,7 +7,7 @@ use super::{
     changes::without_system_fields,
     entries::{self, Manager, Writer},
     last_applied,
-    merge::{merged, without},
+    merge::{merge_into, without},
     set::FieldSet,
     values::{self, field_set, with_declared_parents},
 };
@@ -88,16 +88,28 @@ pub fn conflict_message(conflicts: &[Conflict]) -> String {
 /// # Errors
 /// If the configuration breaks the schema, or others own some of its fields with other values.
 pub fn apply<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>) -> Result<Applied, Error> {
+    apply_with(application, &|_| false)
+}
+
+/// Like [`apply`], but does not call [`Application::stored`] if `is_stored` says that it would return its argument.
+///
+/// # Errors
+/// As [`apply`].
+pub fn apply_with<'s: 'a, 'a, S: Schema<'s>>(
+    application: &Application<'a, S>,
+    is_stored: &dyn Fn(&Value) -> bool,
+) -> Result<Applied, Error> {
     let Application { schema, live, config, writer, .. } = *application;
     let mistakes = values::mistakes(schema, config);
     if !mistakes.is_empty() {
         return Err(Error::Invalid(mistakes));
     }
     let is_kubectl = writer.manager == KUBECTL;
-    let mut applied = match merge(application, &FieldSet::default()) {
+    let mut applied = match merge(application, is_stored, &FieldSet::default()) {
         Err(Error::Conflicts(_)) if is_kubectl => {
             // Fields that client-side apply has set, and nobody since, are kubectl's own.
-            merge(application, &last_applied::unchanged_fields(schema, live, writer.api_version).unwrap_or_default())
+            let own = last_applied::unchanged_fields(schema, live, writer.api_version).unwrap_or_default();
+            merge(application, is_stored, &own)
         }
         result => result,
     }?;
@@ -108,24 +120,39 @@ pub fn apply<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>) -> Res
 }
 
 /// `own`: fields that are taken over without a conflict.
-fn merge<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>, own: &FieldSet<'_>) -> Result<Applied, Error> {
+fn merge<'s: 'a, 'a, S: Schema<'s>>(
+    application: &Application<'a, S>,
+    is_stored: &dyn Fn(&Value) -> bool,
+    own: &FieldSet<'_>,
+) -> Result<Applied, Error> {
     let Application { schema, live, config, entries, writer, unwritten, is_forced, .. } = *application;
-    let mut managers = entries::decode(entries).unwrap_or_default();
-    let last = managers.iter().position(|manager| manager.is(&writer, true)).map(|at| managers.remove(at));
-    let declared = field_set(schema, config);
+    let declared = without_system_fields(field_set(schema, config), unwritten);
+    let declared_json = declared.to_json();
+    let (last, mut managers) = entries::decode_for_apply(entries, &writer, &declared_json).unwrap_or_default();
+    let last_fields = last.as_ref().map(|last| if last.is_skipped { &declared } else { &last.fields });
+    let is_same_set = last.as_ref().is_some_and(|last| last.is_skipped || last.fields == declared);
 
-    let mut object = merged(schema, live, config);
-    if let Some(last) = last.as_ref().filter(|last| !last.fields.is_empty()) {
-        let owned = FieldSet::union_of(managers.iter().map(|manager| &manager.fields)).union(&declared);
-        object = pruned(schema, &object, &last.fields, &owned);
+    let (mut object, mut has_bare_container) = (live.clone(), false);
+    merge_into(schema, &mut object, config, &mut has_bare_container);
+    // Pruning never removes a declared path, except for a container of which nobody owns any content.
+    if let Some(last_fields) = last_fields.filter(|fields| !fields.is_empty())
+        && (has_bare_container || !(is_same_set || declared.includes(last_fields)))
+    {
+        let others = FieldSet::union_of(managers.iter().map(|manager| &manager.fields));
+        object = pruned(schema, &object, last_fields.clone(), others.into_union(field_set(schema, config)));
     }
 
-    let stored = (application.stored)(&object).map_err(|why| Error::Invalid(vec![why]))?;
-    let (declared_changes, _) = values::compare(schema, Some(live), Some(&object));
-    let (changes, _) = values::compare(schema, Some(live), Some(&stored));
+    let stored = (!is_stored(&object)).then(|| (application.stored)(&object));
+    let stored = stored.transpose().map_err(|why| Error::Invalid(vec![why]))?;
+    let (changes, _) = values::compare(schema, Some(live), stored.as_ref().or(Some(&object)));
+    let declared_writes = if stored.is_some() {
+        values::compare(schema, Some(live), Some(&object)).0.written()
+    } else {
+        changes.written()
+    };
     let changes = changes.without_system_fields(unwritten);
     // An explicit `false` may be stored as nothing, and still change a `true`.
-    let written = declared_changes.written().intersection(&changes.written().union(&changes.removed));
+    let written = declared_writes.intersection(&changes.written().union(&changes.removed));
     if !is_forced {
         let conflicts = conflicts(&managers, &written.difference(own));
         if !conflicts.is_empty() {
@@ -135,14 +162,14 @@ fn merge<'s: 'a, 'a, S: Schema<'s>>(application: &Application<'a, S>, own: &Fiel
     for manager in &mut managers {
         manager.release(&written, &changes.removed);
     }
-    let mut own = Manager::new(&writer, true, without_system_fields(declared, unwritten));
+    let mut own = Manager::new(&writer, true, declared).with_json(&declared_json);
     // An apply that changes no value has no time of its own. Follows `managedFieldsUpdater`.
-    if changes.is_empty() && (object == *live || last.as_ref().is_some_and(|last| last.fields == own.fields)) {
+    if changes.is_empty() && (is_same_set || object == *live) {
         own.time = last.and_then(|last| last.time);
     }
     managers.push(own);
     let entries = entries::encode(&managers);
-    Ok(Applied { object: stored, entries })
+    Ok(Applied { object: stored.unwrap_or(object), entries })
 }
 
 fn conflicts(managers: &[Manager<'_>], written: &FieldSet<'_>) -> Vec<Conflict> {
@@ -158,20 +185,20 @@ fn conflicts(managers: &[Manager<'_>], written: &FieldSet<'_>) -> Vec<Conflict> 
 }
 
 /// Removes what the applier declared last time, and nobody owns now: `owned` has the new configuration, too.
-fn pruned<'s, S: Schema<'s>>(schema: S, object: &Value, last: &FieldSet<'_>, owned: &FieldSet<'_>) -> Value {
+fn pruned<'s, S: Schema<'s>>(schema: S, object: &Value, last: FieldSet<'_>, owned: FieldSet<'_>) -> Value {
     // An object whose fields are owned stays itself, although only its fields are in the sets.
     let last = with_declared_parents(schema, last);
     let owned = with_declared_parents(schema, owned);
     let all = field_set(schema, object);
-    let all = with_declared_parents(schema, &all);
+    let all = with_declared_parents(schema, all);
 
     let without_last = without(schema, object, &last);
     let kept = field_set(schema, &without_last);
-    let kept = with_declared_parents(schema, &kept).union(&owned);
+    let kept = with_declared_parents(schema, kept).into_union(owned);
     let without_unowned = without(schema, object, &all.difference(&kept));
 
     // Of that, only what the applier declared may go.
     let kept = field_set(schema, &without_unowned);
-    let kept = with_declared_parents(schema, &kept);
+    let kept = with_declared_parents(schema, kept);
     without(schema, object, &all.difference(&kept).intersection(&last))
 }

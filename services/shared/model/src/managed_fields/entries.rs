@@ -38,7 +38,7 @@ pub(super) struct Manager<'a> {
     /// The set as it was stored, as long as it has not changed.
     stored: Option<&'a [u8]>,
     /// The stored set is not empty, but was not parsed into `fields`.
-    is_skipped: bool,
+    pub is_skipped: bool,
 }
 
 impl<'a> Manager<'a> {
@@ -62,6 +62,11 @@ impl<'a> Manager<'a> {
     pub fn set_fields(&mut self, fields: FieldSet<'a>) {
         self.fields = fields;
         self.stored = None;
+    }
+
+    /// Saves encoding the fields again. `json` must be their [`FieldSet::to_json`].
+    pub fn with_json(self, json: &'a [u8]) -> Self {
+        Self { stored: Some(json), ..self }
     }
 
     /// Whether this is the entry of a writer.
@@ -138,6 +143,24 @@ impl fmt::Display for Manager<'_> {
 /// Why an entry is invalid.
 pub(super) fn decode(entries: &[ManagedFieldsEntry]) -> Result<Vec<Manager<'_>>, String> {
     entries.iter().map(|entry| Manager::decode(entry, false)).collect()
+}
+
+/// Like [`decode`], but returns the applier's entry separately. Its set is skipped if it equals `declared`.
+pub(super) fn decode_for_apply<'a>(
+    entries: &'a [ManagedFieldsEntry],
+    writer: &Writer<'_>,
+    declared: &[u8],
+) -> Result<(Option<Manager<'a>>, Vec<Manager<'a>>), String> {
+    let (mut own, mut others) = (None, Vec::with_capacity(entries.len() + 1));
+    for entry in entries {
+        if own.is_none() && Manager::decode(entry, true)?.is(writer, true) {
+            let is_same = entry.fields_v1.as_ref().is_some_and(|fields| fields.raw == declared);
+            own = Some(Manager::decode(entry, is_same)?);
+        } else {
+            others.push(Manager::decode(entry, false)?);
+        }
+    }
+    Ok((own, others))
 }
 
 /// Like [`decode`], but skips the sets that an update of the `changed` paths cannot affect. For example, a status update skips the

@@ -18,7 +18,12 @@ impl<'a> FieldSet<'a> {
     /// # Errors
     /// If it is no JSON object of objects.
     pub fn from_json(json: &'a [u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice::<Object<'a>>(json).map(|object| object.fields)
+        // Saves a UTF-8 check for each name.
+        let object: Object<'a> = match std::str::from_utf8(json) {
+            Ok(text) => serde_json::from_str(text)?,
+            Err(_) => serde_json::from_slice(json)?,
+        };
+        Ok(object.fields)
     }
 
     pub fn to_json(&self) -> Vec<u8> {

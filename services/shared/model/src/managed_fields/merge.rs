@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use objects::json;
 use serde_json::{Map, Value};
 
 use super::{
@@ -11,32 +12,68 @@ use super::{
 };
 use crate::schema::{ListKind, Schema};
 
-/// The live value with everything that the configuration declares. Nothing is removed.
-pub(super) fn merged<'s, S: Schema<'s>>(schema: S, live: &Value, config: &Value) -> Value {
-    match (parts(schema, live), parts(schema, config)) {
-        (Parts::Object { fields: live, others }, Parts::Object { fields: config, .. }) => {
-            let mut result = Map::with_capacity(live.len().max(config.len()));
-            for (name, found) in live {
-                let value = match (config.get(name), field_type(schema, others, name)) {
-                    (Some(declared), Some(inner)) => merged(inner, found, declared),
-                    (declared, _) => declared.unwrap_or(found).clone(),
-                };
-                result.insert(name.clone(), value);
+/// Adds everything that a valid configuration declares to the live value. Nothing is removed.
+///
+/// Sets `has_bare_container` if the configuration declares a live object or list, but nothing in it.
+pub(super) fn merge_into<'s, S: Schema<'s>>(
+    schema: S,
+    live: &mut Value,
+    config: &Value,
+    has_bare_container: &mut bool,
+) {
+    match (parts(schema, config), live) {
+        (Parts::Object { fields, others }, Value::Object(live)) => {
+            *has_bare_container |= fields.is_empty() && !live.is_empty();
+            for (name, declared) in fields {
+                if (declared.is_string() || declared.is_i64()) && json::field(live, name) == Some(declared) {
+                    continue;
+                }
+                if let (Some(found), Some(inner)) = (live.get_mut(name), field_type(schema, others, name)) {
+                    merge_into(inner, found, declared, has_bare_container);
+                    continue;
+                }
+                live.insert(name.clone(), declared.clone());
             }
-            for (name, declared) in config {
-                result.entry(name).or_insert_with(|| declared.clone());
+        }
+        (Parts::List { elements, element, kind }, Value::Array(live)) => {
+            *has_bare_container |= config.is_null();
+            if have_same_keys(kind, live, elements) {
+                for (found, declared) in live.iter_mut().zip(elements) {
+                    merge_into(element, found, declared, has_bare_container);
+                }
+            } else {
+                *live = merged_list(element, kind, live, elements, has_bare_container);
             }
-            Value::Object(result)
         }
-        (Parts::List { elements: live, element, kind }, Parts::List { elements: config, .. }) => {
-            merged_list(element, kind, live, config)
+        (Parts::Object { fields, .. }, live) if live.is_null() => *live = Value::Object(fields.clone()),
+        (Parts::List { elements, .. }, live) if live.is_null() => {
+            *has_bare_container |= config.is_null();
+            *live = Value::Array(elements.to_vec());
         }
-        _ => config.clone(),
+        (_, live) => *live = config.clone(),
     }
 }
 
+/// Whether two lists of objects have the same key fields at each position.
+fn have_same_keys(kind: ListKind<'_>, live: &[Value], config: &[Value]) -> bool {
+    let ListKind::Map(keys) = kind else { return false };
+    live.len() == config.len()
+        && live.iter().zip(config).all(|pair| match pair {
+            (Value::Object(one), Value::Object(other)) => {
+                keys.iter().all(|key| json::field(one, key) == json::field(other, key))
+            }
+            _ => false,
+        })
+}
+
 /// Elements of the configuration keep its order. The others stay in front of the element that they preceded.
-fn merged_list<'s, S: Schema<'s>>(element: S, kind: ListKind<'s>, live: &[Value], config: &[Value]) -> Value {
+fn merged_list<'s, S: Schema<'s>>(
+    element: S,
+    kind: ListKind<'s>,
+    live: &[Value],
+    config: &[Value],
+    has_bare_container: &mut bool,
+) -> Vec<Value> {
     // Elements without a path cannot be matched; validation refuses them in a configuration.
     let path = |value| list_element(element, kind, value).ok();
     let live: Vec<(Option<PathElement<'_>>, &Value)> = live.iter().map(|value| (path(value), value)).collect();
@@ -70,13 +107,17 @@ fn merged_list<'s, S: Schema<'s>>(element: S, kind: ListKind<'s>, live: &[Value]
             rest.next();
         }
         let counterpart = path.as_ref().and_then(|path| found.get(path).copied().flatten());
-        result.push(counterpart.map_or_else(|| (*value).clone(), |found| merged(element, found, value)));
+        let mut merged = counterpart.unwrap_or(*value).clone();
+        if counterpart.is_some() {
+            merge_into(element, &mut merged, value, has_bare_container);
+        }
+        result.push(merged);
         if due.is_some() && due == path.as_ref() {
             rest.next();
         }
     }
     result.extend(rest.filter(|(path, _)| !is_declared(path)).map(|(_, kept)| (*kept).clone()));
-    Value::Array(result)
+    result
 }
 
 /// The value without the fields and elements of a set, and without everything below them. Emptied objects and lists stay.

@@ -19,7 +19,7 @@ mod scale;
 mod set;
 mod values;
 
-pub use apply::{Application, Applied, Conflict, Error, apply, conflict_message};
+pub use apply::{Application, Applied, Conflict, Error, apply, apply_with, conflict_message};
 pub use changes::Changes;
 pub use element::{PathElement, Scalar};
 pub use encoded::{Error as EncodedError, changes};
@@ -30,9 +30,9 @@ pub use scale::{REPLICAS, scale_entries, with_scale_entries};
 pub use set::FieldSet;
 
 use proto::k8s::meta::v1::ManagedFieldsEntry;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use crate::schema::Schema;
+use crate::schema::{Schema, Shape};
 use entries::Manager;
 
 /// The owner of what an object had before the first apply, if nobody was recorded until then.
@@ -83,4 +83,17 @@ pub fn updated_by<'a>(
 /// As [`changes`], for objects in JSON, such as custom resources.
 pub fn value_changes<'s: 'a, 'a, S: Schema<'s>>(schema: S, old: &'a Value, new: &'a Value) -> Changes<'a> {
     values::compare(schema, Some(old), Some(new)).0
+}
+
+/// As [`value_changes`], for custom objects: `old` and `new` have the fields other than apiVersion, kind and metadata.
+pub fn custom_changes<'s: 'a, 'a, S: Schema<'s>>(
+    schema: S,
+    metadata: Changes<'a>,
+    old: Option<&'a Map<String, Value>>,
+    new: &'a Map<String, Value>,
+) -> Changes<'a> {
+    let Shape::Object { is_atomic: false, others } = schema.shape() else { return Changes::default() };
+    let mut changes = values::compare_fields(schema, others, old, Some(new));
+    changes.add(PathElement::field("metadata"), None, metadata);
+    changes
 }

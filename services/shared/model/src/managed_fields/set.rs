@@ -36,6 +36,11 @@ impl<'a> FieldSet<'a> {
         &self.nodes
     }
 
+    /// The caller must not change the elements, or empty a node.
+    pub(super) fn nodes_mut(&mut self) -> &mut [Node<'a>] {
+        &mut self.nodes
+    }
+
     fn position(&self, element: &PathElement<'_>) -> Result<usize, usize> {
         self.nodes.binary_search_by(|node| node.element.cmp(element))
     }

@@ -1,7 +1,8 @@
 //! Objects as JSON: the paths they have, what differs between two of them, and what the schema refuses.
 
-use std::{collections::BTreeSet, convert::Infallible};
+use std::{collections::BTreeSet, convert::Infallible, fmt};
 
+use objects::json;
 use proto::codec::abridged;
 use serde_json::{Map, Value};
 
@@ -73,7 +74,7 @@ where
     };
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
-        let value = match fields.get(key) {
+        let value = match json::field(fields, key) {
             Some(value) => Some(Scalar::of(value).ok_or_else(|| format!("the key field {key} is not a scalar"))?),
             None => element.field(key).and_then(Schema::key_default).and_then(Scalar::of_value),
         };
@@ -130,9 +131,8 @@ fn is_leaf<'s, S: Schema<'s>>(schema: S, value: &Value) -> bool {
 }
 
 /// The set with the declared fields that have paths below them: `spec` for `spec.replicas`.
-pub(super) fn with_declared_parents<'s, 'a, S: Schema<'s>>(schema: S, set: &FieldSet<'a>) -> FieldSet<'a> {
-    let mut result = FieldSet::default();
-    for node in set.nodes() {
+pub(super) fn with_declared_parents<'s, 'a, S: Schema<'s>>(schema: S, mut set: FieldSet<'a>) -> FieldSet<'a> {
+    for node in set.nodes_mut().iter_mut().filter(|node| !node.children.is_empty()) {
         let (inner, is_declared) = match (&node.element, schema.shape()) {
             (PathElement::Field(name), Shape::Object { others, .. }) => {
                 let declared = schema.field(name);
@@ -142,12 +142,12 @@ pub(super) fn with_declared_parents<'s, 'a, S: Schema<'s>>(schema: S, set: &Fiel
             (_, Shape::Any) => (Some(schema), false),
             _ => (None, false),
         };
-        let is_member = node.is_member || (is_declared && !node.children.is_empty());
-        let children =
-            inner.map_or_else(|| node.children.clone(), |inner| with_declared_parents(inner, &node.children));
-        result.add(node.element.clone(), is_member, children);
+        node.is_member |= is_declared;
+        if let Some(inner) = inner {
+            node.children = with_declared_parents(inner, std::mem::take(&mut node.children));
+        }
     }
-    result
+    set
 }
 
 /// What differs between two values; `None` is an absent one.
@@ -156,7 +156,7 @@ pub(super) fn compare<'s: 'a, 'a, S: Schema<'s>>(
     old: Option<&'a Value>,
     new: Option<&'a Value>,
 ) -> Compared<'a> {
-    if old == new {
+    if old.zip(new).map_or(old.is_none() && new.is_none(), |(old, new)| json::are_equal(old, new)) {
         return Default::default();
     }
     let own = Change::of_presence(old.is_some(), new.is_some());
@@ -177,7 +177,7 @@ pub(super) fn compare<'s: 'a, 'a, S: Schema<'s>>(
     (within, own)
 }
 
-fn compare_fields<'s: 'a, 'a, S: Schema<'s>>(
+pub(super) fn compare_fields<'s: 'a, 'a, S: Schema<'s>>(
     schema: S,
     others: Option<S>,
     old: Option<&'a Map<String, Value>>,
@@ -189,7 +189,8 @@ fn compare_fields<'s: 'a, 'a, S: Schema<'s>>(
     names.dedup();
     for name in names {
         if let Some(inner) = field_type(schema, others, name) {
-            let (within, own) = compare(inner, old.and_then(|old| old.get(name)), new.and_then(|new| new.get(name)));
+            let [old, new] = [old, new].map(|fields| json::field(fields?, name));
+            let (within, own) = compare(inner, old, new);
             changes.add(PathElement::field(name), own, within);
         }
     }
@@ -217,13 +218,28 @@ fn compare_elements<'s: 'a, 'a, S: Schema<'s>>(
 /// What the schema refuses in an applied configuration, as `.spec.foo: field not declared in schema`.
 pub(super) fn mistakes<'s, S: Schema<'s>>(schema: S, value: &Value) -> Vec<String> {
     let mut found = Vec::new();
-    find_mistakes(schema, value, &mut String::new(), &mut found);
+    find_mistakes(schema, value, &Path::Root, &mut found);
     found.truncate(MISTAKES_MAX);
     found
 }
 
-fn find_mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &mut String, found: &mut Vec<String>) {
-    let outer = path.len();
+/// The path of a value, which is formatted only for an error.
+enum Path<'a> {
+    Root,
+    Child(&'a Path<'a>, &'a PathElement<'a>),
+}
+
+impl fmt::Display for Path<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Root => Ok(()),
+            Self::Child(parent, PathElement::Field(name)) => write!(f, "{parent}.{}", abridged(name)),
+            Self::Child(parent, element) => write!(f, "{parent}{}", abridged(&element.to_string())),
+        }
+    }
+}
+
+fn find_mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &Path<'_>, found: &mut Vec<String>) {
     let expected = match (schema.shape(), value) {
         (_, Value::Null) | (Shape::Any, _) => return,
         (Shape::Object { others, .. }, Value::Object(fields)) => {
@@ -231,13 +247,12 @@ fn find_mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &mut String,
                 if found.len() >= MISTAKES_MAX {
                     break;
                 }
-                path.push('.');
-                path.push_str(&abridged(name));
+                let field = PathElement::field(name);
+                let path = Path::Child(path, &field);
                 match field_type(schema, others, name) {
-                    Some(inner) => find_mistakes(inner, value, path, found),
+                    Some(inner) => find_mistakes(inner, value, &path, found),
                     None => found.push(format!("{path}: field not declared in schema")),
                 }
-                path.truncate(outer);
             }
             return;
         }
@@ -247,21 +262,22 @@ fn find_mistakes<'s, S: Schema<'s>>(schema: S, value: &Value, path: &mut String,
                 if found.len() >= MISTAKES_MAX {
                     break;
                 }
+                if kind == ListKind::Atomic {
+                    let index = PathElement::Index(i64::try_from(index).unwrap_or(i64::MAX));
+                    find_mistakes(element, value, &Path::Child(path, &index), found);
+                    continue;
+                }
                 let element_path = match list_element(element, kind, value) {
-                    _ if kind == ListKind::Atomic => PathElement::Index(i64::try_from(index).unwrap_or(i64::MAX)),
                     Ok(element_path) => element_path,
                     Err(why) => {
                         found.push(format!("{path}: element {index}: {why}"));
                         continue;
                     }
                 };
-                path.push_str(&abridged(&element_path.to_string()));
-                find_mistakes(element, value, path, found);
-                path.truncate(outer);
-                if seen.contains(&element_path) {
-                    found.push(format!("{path}: duplicate entries for key {element_path}"));
+                find_mistakes(element, value, &Path::Child(path, &element_path), found);
+                if let Some(duplicate) = seen.replace(element_path) {
+                    found.push(format!("{path}: duplicate entries for key {duplicate}"));
                 }
-                seen.insert(element_path);
             }
             return;
         }

@@ -30,6 +30,9 @@ impl ElementKeys {
             .iter()
             .map(|element| if self.is_identified(element) { exact.take(&self.identity(element)) } else { None })
             .collect();
+        if found.iter().all(Option::is_some) {
+            return found;
+        }
         let mut is_taken = vec![false; stored.len()];
         found.iter().flatten().for_each(|at| is_taken[*at] = true);
         let mut alike = Positions::new(stored, |element| text_of(element, self.merge_key));
@@ -54,7 +57,10 @@ impl ElementKeys {
 
     /// Removes the elements that `$patch: delete` names: the one that matches in all keys, otherwise all with the same merge
     /// key.
-    pub fn without(self, deletions: &[&Value], stored: &[Value]) -> Vec<Value> {
+    pub fn without(self, deletions: &[&Value], mut stored: Vec<Value>) -> Vec<Value> {
+        if deletions.is_empty() {
+            return stored;
+        }
         let identities: HashSet<String> = stored.iter().map(|element| self.identity(element)).collect();
         let is_exact = |deletion: &Value| self.is_identified(deletion) && identities.contains(&self.identity(deletion));
         let (exact, alike): (Vec<&Value>, Vec<&Value>) = deletions.iter().partition(|deletion| is_exact(deletion));
@@ -63,7 +69,8 @@ impl ElementKeys {
         let is_gone = |element: &Value| {
             exact.contains(&self.identity(element)) || alike.contains(&text_of(element, self.merge_key))
         };
-        stored.iter().filter(|element| !is_gone(element)).cloned().collect()
+        stored.retain(|element| !is_gone(element));
+        stored
     }
 
     fn other_keys(self) -> impl Iterator<Item = &'static str> {
@@ -86,8 +93,8 @@ impl ElementKeys {
 
 /// A key's value as JSON text. A missing protocol is TCP.
 pub fn text_of(element: &Value, key: &str) -> String {
-    match element.get(key).filter(|value| !value.is_null()) {
-        Some(value) => value.to_string(),
+    match element.as_object().and_then(|fields| objects::json::field(fields, key)).filter(|value| !value.is_null()) {
+        Some(value) => serde_json::to_string(value).unwrap_or_default(),
         None if key == "protocol" => "\"TCP\"".to_owned(),
         None => String::new(),
     }

@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use objects::json;
 use serde_json::{Map, Value};
 
 use super::{
@@ -18,8 +19,8 @@ pub const RETAIN_KEYS: &str = "$retainKeys";
 pub const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList/";
 pub const ELEMENT_ORDER: &str = "$setElementOrder/";
 
-pub fn apply(shape: Shape, object: &Value, patch: &Value) -> Result<Value, Error> {
-    let original = object.as_object().cloned().unwrap_or_default();
+pub fn apply(shape: Shape, object: Value, patch: &Value) -> Result<Value, Error> {
+    let original = if let Value::Object(fields) = object { fields } else { Map::new() };
     let patch = patch.as_object().ok_or_else(|| malformed("the patch must be a JSON object"))?;
     Ok(Value::Object(merge_fields(shape, original, patch)?))
 }
@@ -38,7 +39,7 @@ fn merge_fields(
         Some("replace") => result.clear(),
         _ => {}
     }
-    if let Some(keep) = patch.get(RETAIN_KEYS) {
+    if let Some(keep) = json::field(patch, RETAIN_KEYS) {
         let keep = keep.as_array().ok_or_else(|| malformed("$retainKeys must be a list of field names"))?;
         let keep: HashSet<&str> = keep.iter().filter_map(Value::as_str).collect();
         let is_lost = |(name, value): &(&String, &Value)| {
@@ -69,13 +70,17 @@ fn merge_fields(
             }
         } else if wanted.is_null() {
             removed.insert(name);
+        } else if !wanted.is_object() && !wanted.is_array() {
+            result.insert(name.clone(), wanted.clone());
         } else {
             let stored = result.entry(name).or_insert(Value::Null);
             *stored = merge_value(shape.field(name), stored.take(), wanted)?;
         }
     }
     // All at once: each removal by itself would shift the fields behind it.
-    result.retain(|name, _| !removed.contains(name));
+    if !removed.is_empty() {
+        result.retain(|name, _| !removed.contains(name));
+    }
     for (name, order) in patch {
         let Some(field) = name.strip_prefix(ELEMENT_ORDER) else { continue };
         let order = order.as_array().ok_or_else(|| malformed(format!("{name} must be a list")))?;
@@ -97,20 +102,22 @@ fn merge_value(strategy: Strategy, stored: Value, wanted: &Value) -> Result<Valu
         (Value::Object(original), Value::Object(patch)) if !strategy.is_replacing => {
             Value::Object(merge_fields(strategy.shape, original, patch)?)
         }
-        (_, Value::Object(patch)) => Value::Object(merge_fields(strategy.shape, Map::new(), patch)?),
-        (Value::Array(original), Value::Array(patch)) => Value::Array(merge_list(strategy, &original, patch)?),
-        (_, Value::Array(patch)) => Value::Array(merge_list(strategy, &[], patch)?),
+        (_, Value::Object(patch)) => {
+            Value::Object(merge_fields(strategy.shape, Map::with_capacity(patch.len()), patch)?)
+        }
+        (Value::Array(original), Value::Array(patch)) => Value::Array(merge_list(strategy, original, patch)?),
+        (_, Value::Array(patch)) => Value::Array(merge_list(strategy, Vec::new(), patch)?),
         (_, scalar) => scalar.clone(),
     })
 }
 
-fn merge_list(strategy: Strategy, original: &[Value], patch: &[Value]) -> Result<Vec<Value>, Error> {
+fn merge_list(strategy: Strategy, original: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, Error> {
     match strategy.list {
         List::Replace => patch.iter().map(|element| stripped(strategy.shape, element)).collect(),
         List::Set => {
             let mut seen = HashSet::new();
             let merged = original.iter().chain(patch).filter(|element| seen.insert(element.to_string())).cloned();
-            Ok(in_order(strategy.list, merged.collect(), patch, original))
+            Ok(in_order(strategy.list, merged.collect(), patch, &original))
         }
         List::ByKey(keys) => merge_by_key(strategy, keys, original, patch),
     }
@@ -119,7 +126,7 @@ fn merge_list(strategy: Strategy, original: &[Value], patch: &[Value]) -> Result
 fn merge_by_key(
     strategy: Strategy,
     keys: ElementKeys,
-    original: &[Value],
+    original: Vec<Value>,
     patch: &[Value],
 ) -> Result<Vec<Value>, Error> {
     let (mut elements, mut deletions, mut is_replacing) = (Vec::with_capacity(patch.len()), Vec::new(), false);
@@ -143,7 +150,7 @@ fn merge_by_key(
     let mut merged = before.clone();
     for (element, stored) in elements.iter().zip(keys.changed_by(&elements, &before)) {
         match stored {
-            Some(at) => merged[at] = apply(strategy.shape, &before[at], element)?,
+            Some(at) => merged[at] = apply(strategy.shape, merged[at].take(), element)?,
             None => merged.push(stripped(strategy.shape, element)?),
         }
     }
@@ -154,7 +161,7 @@ fn merge_by_key(
 /// A value of the patch that is not merged with a stored one: without directives and nulls.
 fn stripped(shape: Shape, value: &Value) -> Result<Value, Error> {
     match value {
-        Value::Object(fields) => Ok(Value::Object(merge_fields(shape, Map::new(), fields)?)),
+        Value::Object(fields) => Ok(Value::Object(merge_fields(shape, Map::with_capacity(fields.len()), fields)?)),
         other => Ok(other.clone()),
     }
 }
@@ -180,6 +187,10 @@ fn key_of(kind: List, element: &Value) -> String {
 /// Sorts the elements in `order` accordingly. The others keep their order, and their place before the elements that they
 /// preceded. So new elements come first.
 pub fn in_order(kind: List, list: Vec<Value>, order: &[Value], before: &[Value]) -> Vec<Value> {
+    if list.len() == order.len() && list.iter().zip(order).all(|(one, other)| key_of(kind, one) == key_of(kind, other))
+    {
+        return list;
+    }
     // Elements with the same key are matched in order.
     let ranks = |list: &[Value]| {
         let mut ranks: HashMap<String, Vec<usize>> = HashMap::with_capacity(list.len());
@@ -222,7 +233,7 @@ pub fn in_order(kind: List, list: Vec<Value>, order: &[Value], before: &[Value])
 }
 
 fn directive(fields: &Map<String, Value>) -> Result<Option<&str>, Error> {
-    match fields.get(PATCH) {
+    match json::field(fields, PATCH) {
         None => Ok(None),
         Some(Value::String(directive)) if matches!(directive.as_str(), "replace" | "delete") => Ok(Some(directive)),
         Some(other) => Err(malformed(format!("unknown patch type found: {other}: use replace or delete"))),

@@ -38,7 +38,7 @@ pub fn difference(shape: Shape, original: Option<&Value>, modified: &Value, curr
     let mut comparison = Comparison::default();
     let mut patch = Value::Object(comparison.of_fields(shape, states, false)?);
     // The patch may delete missing fields, or set the order that a list has already.
-    if strategic::apply(shape, current, &patch)? == *current {
+    if strategic::apply(shape, current.clone(), &patch)? == *current {
         return Ok(json!({}));
     }
     let revision = &current["metadata"]["resourceVersion"];
@@ -202,7 +202,7 @@ impl Comparison {
                 Some(at) => {
                     let found = &current[*at];
                     let change = self.of_element(strategy, declared.map(|at| &original[at]), element, found)?;
-                    strategic::apply(strategy.shape, found, &Value::Object(change))?
+                    strategic::apply(strategy.shape, found.clone(), &Value::Object(change))?
                 }
                 None => element.clone(),
             });

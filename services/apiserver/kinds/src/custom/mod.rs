@@ -7,9 +7,8 @@ mod scale;
 mod strategy;
 mod version;
 
-pub use self::{definition::CustomResources, version::version_order};
+pub use self::{definition::CustomResources, object::CustomValue, version::version_order};
 pub(crate) use self::{
     definition::{Definition, SharedCustomResources},
-    object::CustomValue,
     strategy::CustomStrategy,
 };

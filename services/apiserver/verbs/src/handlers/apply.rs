@@ -1,9 +1,11 @@
 //! Server-side apply: merges a configuration into an object. The verb patch stores the result.
 
-use apiserver_admission::decode::OBJECT_BYTES_MAX;
+use apiserver_admission::decode::{OBJECT_BYTES_MAX, check_limits, decode_sent};
+use apiserver_kinds::{AnyObject, RegisteredResource, custom::CustomValue};
 use apiserver_request::{
     FieldValidation, GroupVersionKind, Patch, Target,
     notes::Notes,
+    protobuf_field::without,
     status_error::{Result, StatusError},
 };
 use model::{
@@ -12,12 +14,16 @@ use model::{
     structural::Structural,
 };
 use proto::{
-    codec::{proto_to_value, value_to_proto},
+    codec::{self, DEPTH_MAX, proto_to_value, value_to_proto},
     k8s::meta::v1::{ManagedFieldsEntry, StatusCause},
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::ownership::changes;
+use super::{
+    field_numbers::custom_object,
+    json_body::has_all_keys,
+    ownership::{MANAGED_FIELDS, changes},
+};
 
 /// Values in a configuration. An object that fits into the store hardly has more.
 const VALUES_MAX: usize = 100_000;
@@ -34,6 +40,21 @@ pub(super) struct Configuration {
 pub(super) struct AppliedObject {
     pub raw: Vec<u8>,
     pub entries: Vec<ManagedFieldsEntry>,
+    /// The fields of a custom object, if they are known without parsing `raw`.
+    pub fields: Option<Map<String, Value>>,
+}
+
+/// Like [`decode_sent`], but uses [`AppliedObject::fields`].
+pub(super) fn decode_applied(
+    target: &Target<'_>,
+    registered: &RegisteredResource,
+    raw: &[u8],
+    fields: Option<Map<String, Value>>,
+) -> Result<Box<dyn AnyObject>> {
+    let Some(fields) = fields else { return decode_sent(target.resource, registered, raw) };
+    check_limits(target.resource, raw)?;
+    let meta = proto::envelope::metadata(raw).map_err(StatusError::internal)?;
+    Ok(Box::new(CustomValue { meta, fields }))
 }
 
 /// What is applied to: the kind, and its schema if it is a custom one.
@@ -45,7 +66,7 @@ pub(super) struct AppliedKind<'a> {
     pub unwritten: &'a [&'a str],
 }
 
-/// Applies a configuration to an encoded object; `live` is empty for a new one.
+/// Applies a configuration to an encoded object; `live` is empty for a new one. `custom` is its decoded form, if available.
 ///
 /// # Errors
 /// 400 if the configuration is of another kind or breaks the schema; 409 if others own fields with other values.
@@ -53,6 +74,7 @@ pub(super) fn applied(
     kind: AppliedKind<'_>,
     target: &Target<'_>,
     live: &[u8],
+    custom: Option<&CustomValue>,
     entries: &[ManagedFieldsEntry],
     Configuration { config, is_forced }: Configuration,
     writer: Writer<'_>,
@@ -71,10 +93,16 @@ pub(super) fn applied(
     } else {
         entries
     };
+    let mut encoded = without(live, MANAGED_FIELDS);
+    if custom.is_some() {
+        encoded = without(&encoded, &[custom_object::JSON]);
+    }
     let mut live =
-        proto_to_value(gvk.message, live, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
-    if let Some(metadata) = live["metadata"].as_object_mut() {
-        metadata.shift_remove("managedFields");
+        proto_to_value(gvk.message, &encoded, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
+    if let (Value::Object(live), Some(custom)) = (&mut live, custom) {
+        for (name, value) in &custom.fields {
+            live.entry(name).or_insert_with(|| value.clone());
+        }
     }
     let stored = |object: &Value| {
         let raw = value_to_proto(gvk.message, object).map_err(|error| error.to_string())?.bytes;
@@ -82,8 +110,8 @@ pub(super) fn applied(
     };
     let change = Change { live: &live, config: &config, entries, writer, unwritten, stored: &stored };
     let applied = match schema {
-        None => change.apply(Protobuf::Message(gvk.message), is_forced),
-        Some(schema) => change.apply(schema.object_type(), is_forced),
+        None => change.apply(Protobuf::Message(gvk.message), is_forced, &|_| false),
+        Some(schema) => change.apply(schema.object_type(), is_forced, &is_stored_custom_object),
     };
     let applied = applied.map_err(|error| match error {
         Error::Invalid(_) => StatusError::bad_request(format!(
@@ -97,7 +125,39 @@ pub(super) fn applied(
     })?;
     let decoded = value_to_proto(gvk.message, &applied.object)
         .map_err(|error| StatusError::bad_request(format!("cannot decode the applied configuration: {error}")))?;
-    Ok(AppliedObject { raw: decoded.bytes, entries: applied.entries })
+    let fields = schema.and(Some(applied.object)).and_then(custom_fields);
+    Ok(AppliedObject { raw: decoded.bytes, entries: applied.entries, fields })
+}
+
+/// The result of encoding a custom object and parsing its fields; `None` if that could change them.
+fn custom_fields(mut object: Value) -> Option<Map<String, Value>> {
+    if !is_stored_verbatim(&object, DEPTH_MAX) {
+        return None;
+    }
+    object.as_object_mut()?.retain(|name, _| !matches!(name.as_str(), "apiVersion" | "kind" | "metadata"));
+    object.sort_all_objects();
+    object.as_object_mut().map(std::mem::take)
+}
+
+/// Whether encoding and decoding a custom object is certain to return an equal value.
+fn is_stored_custom_object(object: &Value) -> bool {
+    let (message, metadata) = (codec::schema().object_meta(), &object["metadata"]);
+    is_stored_verbatim(object, DEPTH_MAX)
+        && value_to_proto(message, metadata)
+            .and_then(|decoded| proto_to_value(message, &decoded.bytes, None))
+            .is_ok_and(|stored| objects::json::are_equal(&stored, metadata))
+}
+
+/// The codec normalizes floats and limits the depth, and its parser reserves some keys.
+fn is_stored_verbatim(value: &Value, levels: usize) -> bool {
+    let Some(levels) = levels.checked_sub(1) else { return false };
+    match value {
+        Value::Object(fields) => {
+            fields.iter().all(|(name, value)| !name.starts_with("$serde_json") && is_stored_verbatim(value, levels))
+        }
+        Value::Array(elements) => elements.iter().all(|element| is_stored_verbatim(element, levels)),
+        scalar => !scalar.is_f64(),
+    }
 }
 
 /// An [`Application`] whose schema is not chosen yet.
@@ -111,9 +171,15 @@ struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    fn apply<'s: 'a, S: Schema<'s>>(&self, schema: S, is_forced: bool) -> std::result::Result<Applied, Error> {
+    fn apply<'s: 'a, S: Schema<'s>>(
+        &self,
+        schema: S,
+        is_forced: bool,
+        is_stored: &dyn Fn(&Value) -> bool,
+    ) -> std::result::Result<Applied, Error> {
         let Self { live, config, entries, writer, unwritten, stored } = *self;
-        managed_fields::apply(&Application { schema, live, config, entries, writer, unwritten, is_forced, stored })
+        let application = Application { schema, live, config, entries, writer, unwritten, is_forced, stored };
+        managed_fields::apply_with(&application, is_stored)
     }
 }
 
@@ -131,6 +197,14 @@ pub(super) fn configuration(patch: &Patch<'_>, validation: FieldValidation, note
         return Err(StatusError::too_large(body.len(), OBJECT_BYTES_MAX));
     }
     let text = std::str::from_utf8(body).map_err(|error| malformed(&error))?;
+    // Most clients send JSON, in which a value takes at least two bytes. The YAML parser records the position of each field.
+    if body.len() < 2 * VALUES_MAX
+        && let Ok(config) = serde_json::from_str::<Value>(text)
+        && config.is_object()
+        && has_all_keys(&config, body)
+    {
+        return Ok(Configuration { config, is_forced: patch.force });
+    }
     let (mut documents, duplicates) = objects::yaml::parse_with_duplicates_within(text, "body", VALUES_MAX)
         .map_err(|error| malformed(&format_args!("line {}: {}", error.line, error.message)))?;
     let duplicates = duplicate_keys(&duplicates);

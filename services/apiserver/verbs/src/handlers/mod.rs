@@ -17,6 +17,7 @@ mod evict;
 mod fencing;
 mod field_numbers;
 pub mod guaranteed_update;
+mod json_body;
 mod node_pods;
 mod owner_references;
 pub(crate) mod ownership;

@@ -11,13 +11,16 @@ use model::{
     structural::Structural,
 };
 use proto::{
-    codec::{ResourceInfo, proto_to_value},
+    codec::{self, ResourceInfo, proto_to_value},
     k8s::meta::v1::{ManagedFieldsEntry, Time},
 };
 
-use super::replica_owners::{ReplicaOwners, Template};
+use super::{
+    field_numbers::custom_object,
+    replica_owners::{ReplicaOwners, Template},
+};
 
-const MANAGED_FIELDS: &[u32] = &[1, 17];
+pub(super) const MANAGED_FIELDS: &[u32] = &[1, 17];
 /// The manager of objects that the server itself creates.
 const APISERVER: &str = "kube-apiserver";
 /// Built-in kinds of which a write of the status changes no metadata.
@@ -82,6 +85,24 @@ pub(crate) fn changes<'a>(
     Ok(managed_fields::value_changes(schema.object_type(), &old, &new).into_owned())
 }
 
+/// Like [`changes`], but does not parse custom objects again. `stored` is the encoding of `old`.
+fn written_changes<'a>(
+    registered: &'a RegisteredResource,
+    old: Option<&'a dyn AnyObject>,
+    stored: &'a [u8],
+    new: &'a Draft,
+) -> Result<Changes<'a>> {
+    let (Some(schema), Some(custom)) = (registered.strategy.structural(), new.object().as_custom()) else {
+        return changes(GroupVersionKind::of(registered.info), None, stored, new.encoded());
+    };
+    let [before, after] = [stored, new.encoded()]
+        .map(|raw| protobuf_field::messages(raw, custom_object::METADATA).next().unwrap_or_default());
+    let metadata =
+        managed_fields::changes(codec::schema().object_meta(), before, after).map_err(StatusError::internal)?;
+    let old = old.and_then(|old| old.as_custom()).map(|old| &old.fields);
+    Ok(managed_fields::custom_changes(schema.object_type(), metadata, old, &custom.fields))
+}
+
 /// The fields that a request for this subresource does not write. Follows `GetResetFields` of the strategies.
 pub(super) fn unwritten_fields(registered: &RegisteredResource, subresource: &str) -> &'static [&'static str] {
     match (subresource, registered.strategy.structural()) {
@@ -117,8 +138,7 @@ pub(super) fn set_defaults_and_owners(
         return Ok(());
     }
     draft.meta_mut().managed_fields.clear();
-    let changes =
-        changes(GroupVersionKind::of(registered.info), registered.strategy.structural(), b"", draft.encoded())?;
+    let changes = written_changes(registered, None, b"", draft)?;
     let entries =
         managed_fields::updated_by(&[], changes.without_system_fields(unwritten_fields(registered, "")), &writer);
     if let (Some(template), [ManagedFieldsEntry { fields_v1: Some(fields), .. }]) = (template, &entries[..]) {
@@ -168,13 +188,7 @@ pub(super) fn record_update(
             if entries.is_empty() {
                 return Ok(());
             }
-            let (gvk, schema) = (GroupVersionKind::of(registered.info), registered.strategy.structural());
-            // Custom objects are compared as JSON, which is worth avoiding.
-            let changes = if schema.is_some() && protobuf_field::without(stored, MANAGED_FIELDS) == new.encoded() {
-                Changes::default()
-            } else {
-                changes(gvk, schema, stored, new.encoded())?.without_system_fields(&[])
-            };
+            let changes = written_changes(registered, Some(old), stored, new)?.without_system_fields(&[]);
             if !changes.is_empty() {
                 let updated = managed_fields::updated_by(entries, changes, &writer);
                 new.meta_mut().managed_fields = updated;

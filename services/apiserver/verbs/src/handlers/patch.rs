@@ -1,10 +1,7 @@
 //! patch: applies a JSON, merge or strategic merge patch to the stored object, and updates it. Server-side apply also creates
 //! an object that is missing.
 
-use apiserver_admission::{
-    decode::decode_sent,
-    request::{Caller, RequestOptions},
-};
+use apiserver_admission::request::{Caller, RequestOptions};
 use apiserver_auth::attributes::Decision;
 use apiserver_kinds::{
     Draft, RegisteredResource,
@@ -18,19 +15,21 @@ use apiserver_request::{
     status_error::{Result, StatusError},
     verbs::Verb,
 };
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::managed_fields::Writer;
 use prost::Message;
-use proto::k8s::autoscaling::v1::Scale;
+use proto::{envelope::with_resource_version, k8s::autoscaling::v1::Scale};
 
 use super::{
     Api,
-    apply::{AppliedKind, AppliedObject, applied, configuration},
+    apply::{AppliedKind, AppliedObject, applied, configuration, decode_applied},
     cost,
-    guaranteed_update::{Source, UpdateRequest, is_missing},
+    guaranteed_update::{Source, UpdateRequest, UpdateScope, is_missing},
     owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, unwritten_fields},
-    patched::patched,
+    patched::{merge_patch, patched},
+    pod_part::PodPart,
 };
 
 /// Attempts to create an applied object or to change the one that somebody else has created meanwhile.
@@ -95,23 +94,34 @@ impl Api {
         let ownership = if is_apply { Ownership::Applied } else { Ownership::Updated(writer) };
         let (gvk, conversion) = (GroupVersionKind::of(target.resource), conversion::of(target.resource));
         let kind = applied_kind(registered, target);
+        let parsed = merge_patch(gvk, patch);
+        let part = parsed
+            .as_ref()
+            .filter(|_| request.scope == UpdateScope::Status)
+            .and_then(|parsed| PodPart::for_status_patch(registered, state, parsed.document()))
+            .filter(|_| !self.admission.dynamic.may_match(target));
         let mut warnings = Vec::new();
         let caller = Caller { state, target: *target, options: RequestOptions::Write(options) };
         let object = self
-            .guaranteed_update_by(Source::Object(caller, Verb::Patch), ownership, request, None, &mut |old, entry| {
+            .guaranteed_update_by(Source::Object(caller, Verb::Patch), ownership, request, part, &mut |old, entry| {
                 decision.check(target.resource, target.name, &entry.raw)?;
-                let current =
-                    conversion.map_or_else(|| old.encode(), |conversion| conversion.convert_stored(old).encode());
-                let AppliedObject { raw, entries } = if is_apply {
+                let current: Bytes = match conversion {
+                    Some(conversion) => conversion.convert_stored(old).encode().into(),
+                    None if kind.schema.is_some() => with_resource_version(&entry.raw, entry.revision.unsigned_abs())
+                        .map_err(StatusError::internal)?,
+                    None if part.is_some() => old.encode_selected().into(),
+                    None => old.encode().into(),
+                };
+                let AppliedObject { raw, entries, fields } = if is_apply {
                     let writer = Writer { api_version: gvk.api_version, ..writer };
                     let config = configuration(patch, options.field_validation, &state.notes)?;
-                    applied(kind, target, &current, &old.meta().managed_fields, config, writer)?
+                    applied(kind, target, &current, old.as_custom(), &old.meta().managed_fields, config, writer)?
                 } else {
-                    let raw = patched(&current, kind, patch, options, &mut warnings)?;
-                    AppliedObject { raw, entries: Vec::new() }
+                    let raw = patched(&current, kind, patch, parsed.as_ref(), options, &mut warnings)?;
+                    AppliedObject { raw, entries: Vec::new(), fields: None }
                 };
                 cost::reserve_now(state, gvk.message, &raw)?;
-                let mut new = decode_sent(target.resource, registered, &raw)?;
+                let mut new = decode_applied(target, registered, &raw, fields)?;
                 check_name(&new.meta().name, target.name)?;
                 meta::set_namespace_and_name(new.meta_mut(), target)?;
                 remove_duplicates(new.meta_mut(), Origin::Mutation, &state.notes);
@@ -151,10 +161,10 @@ impl Api {
         let writer = ownership::writer(registered, &target, &manager, self.now());
         let writer = Writer { api_version: gvk.api_version, ..writer };
         let kind = applied_kind(registered, &target);
-        let AppliedObject { raw, entries } =
-            applied(kind, &target, b"", &[], configuration(patch, options.field_validation, &state.notes)?, writer)?;
+        let config = configuration(patch, options.field_validation, &state.notes)?;
+        let AppliedObject { raw, entries, fields } = applied(kind, &target, b"", None, &[], config, writer)?;
         cost::reserve_now(state, gvk.message, &raw)?;
-        let mut object = decode_sent(target.resource, registered, &raw)?;
+        let mut object = decode_applied(&target, registered, &raw, fields)?;
         let uid = &object.meta().uid;
         if !uid.is_empty() {
             let why =
@@ -189,14 +199,14 @@ impl Api {
             .write_scale(state, registered, target, options, ownership, &mut |current, owners| {
                 let raw = current.encode_to_vec();
                 if !is_apply {
-                    let raw = patched(&raw, kind, patch, options, &mut warnings)?;
+                    let raw = patched(&raw, kind, patch, None, options, &mut warnings)?;
                     let scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
                     check_name(&proto::Kind::meta(&scale).name, target.name)?;
                     return Ok(scale);
                 }
                 let writer = Writer { api_version: gvk.api_version, ..writer };
                 let config = configuration(patch, options.field_validation, &state.notes)?;
-                let AppliedObject { raw, entries } = applied(kind, target, &raw, owners, config, writer)?;
+                let AppliedObject { raw, entries, .. } = applied(kind, target, &raw, None, owners, config, writer)?;
                 let mut scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
                 scale.metadata.get_or_insert_default().managed_fields = entries;
                 Ok(scale)

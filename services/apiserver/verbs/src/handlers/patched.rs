@@ -4,10 +4,11 @@ use apiserver_request::{
     Causes, FieldValidation, GroupVersionKind, Patch, PatchKind, WriteOptions,
     status_error::{Result, StatusError},
 };
+use model::patch::MergePatch;
 use proto::codec::{self, abridged, duplicate_keys, proto_to_value, value_to_proto};
 use serde_json::{Value, json};
 
-use super::apply::AppliedKind;
+use super::{apply::AppliedKind, json_body::has_all_keys};
 
 /// Warnings per response; each becomes a header.
 const WARNINGS_MAX: usize = 10;
@@ -16,18 +17,23 @@ const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
 
 /// Applies the patch to an encoded message, and returns the encoded result. Follows `jsonPatcher` and `smpPatcher`.
 ///
+/// With the `parsed` patch, only the fields that it names are converted to JSON and back.
+///
 /// # Errors
 /// 400 for a malformed patch; 422 if it cannot be applied, or its result is not of the kind.
 pub(super) fn patched(
     raw: &[u8],
     kind: AppliedKind<'_>,
     patch: &Patch<'_>,
+    parsed: Option<&MergePatch>,
     options: &WriteOptions,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<u8>> {
     let gvk = kind.gvk;
-    let object = proto_to_value(gvk.message, raw, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
-    let mut value = changed(gvk, &object, patch)?;
+    let selected = parsed.map(|parsed| parsed.select(raw)).transpose().map_err(StatusError::internal)?;
+    let object = proto_to_value(gvk.message, selected.as_deref().unwrap_or(raw), Some((gvk.api_version, gvk.kind)))
+        .map_err(StatusError::internal)?;
+    let mut value = changed(gvk, object, patch, parsed)?;
     if value["metadata"]["managedFields"].as_array().is_some_and(Vec::is_empty) {
         // Protobuf has no empty lists. One empty entry also resets the owners.
         value["metadata"]["managedFields"] = json!([{}]);
@@ -41,11 +47,16 @@ pub(super) fn patched(
         own.clone_into(found);
     }
     let unknown = kind.schema.map(|schema| schema.prune(&mut value)).unwrap_or_default();
-    let decoded = value_to_proto(gvk.message, &value).map_err(|error| invalid(patch, &mismatch(&error, patch.kind)))?;
+    let mut decoded =
+        value_to_proto(gvk.message, &value).map_err(|error| invalid(patch, &mismatch(&error, patch.kind)))?;
+    if let Some(parsed) = parsed {
+        decoded.bytes = parsed.splice(raw, &decoded.bytes).map_err(StatusError::internal)?;
+    }
     if options.field_validation == FieldValidation::Ignore {
         return Ok(decoded.bytes);
     }
-    let issues = own_issues(patch).into_iter().chain(decoded.issues.iter().map(ToString::to_string)).chain(unknown);
+    let issues =
+        own_issues(patch, parsed).into_iter().chain(decoded.issues.iter().map(ToString::to_string)).chain(unknown);
     let issues: Vec<String> = issues.take(WARNINGS_MAX).collect();
     if options.field_validation == FieldValidation::Strict && !issues.is_empty() {
         return Err(invalid(patch, &format!("strict decoding error: {}", issues.join(", "))));
@@ -54,11 +65,21 @@ pub(super) fn patched(
     Ok(decoded.bytes)
 }
 
-fn changed(gvk: GroupVersionKind, object: &Value, patch: &Patch<'_>) -> Result<Value> {
-    let result = match patch.kind {
-        PatchKind::Json => model::patch::json(object, patch.body),
-        PatchKind::Strategic => model::patch::strategic(gvk.message, object, patch.body),
-        PatchKind::Merge | PatchKind::Apply => model::patch::merge(object, patch.body),
+/// Parses a merge patch or a strategic merge patch. `None` for other kinds, and for a malformed one, which [`patched`] reports.
+pub(super) fn merge_patch(gvk: GroupVersionKind, patch: &Patch<'_>) -> Option<MergePatch> {
+    match patch.kind {
+        PatchKind::Merge | PatchKind::Strategic => MergePatch::parse(gvk.message, patch.body).ok(),
+        PatchKind::Json | PatchKind::Apply => None,
+    }
+}
+
+fn changed(gvk: GroupVersionKind, object: Value, patch: &Patch<'_>, parsed: Option<&MergePatch>) -> Result<Value> {
+    let result = match (patch.kind, parsed) {
+        (PatchKind::Json, _) => model::patch::json(&object, patch.body),
+        (PatchKind::Strategic, Some(parsed)) => parsed.apply_strategic(object),
+        (PatchKind::Strategic, None) => model::patch::strategic(gvk.message, &object, patch.body),
+        (_, Some(parsed)) => Ok(parsed.apply(object)),
+        (_, None) => model::patch::merge(&object, patch.body),
     };
     result.map_err(|error| match error {
         model::patch::Error::Malformed(why) => StatusError::bad_request(why),
@@ -67,7 +88,10 @@ fn changed(gvk: GroupVersionKind, object: &Value, patch: &Patch<'_>) -> Result<V
 }
 
 /// Keys that the patch has twice, and unknown fields of its operations.
-fn own_issues(patch: &Patch<'_>) -> Vec<String> {
+fn own_issues(patch: &Patch<'_>, parsed: Option<&MergePatch>) -> Vec<String> {
+    if parsed.is_some_and(|parsed| has_all_keys(parsed.document(), patch.body)) {
+        return Vec::new();
+    }
     let duplicates = duplicate_keys(patch.body).unwrap_or_default().into_iter().map(|issue| issue.to_string());
     if patch.kind != PatchKind::Json {
         return duplicates.collect();

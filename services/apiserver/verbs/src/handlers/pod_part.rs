@@ -22,6 +22,7 @@ use proto::{
     Kind,
     k8s::{core::v1::Pod, meta::v1::ObjectMeta},
 };
+use serde_json::Value;
 
 use super::field_numbers::{
     container, container_status, meta,
@@ -41,6 +42,18 @@ const SPEC_FOR_STATUS: Mask = Part(&[
     (pod_spec::EPHEMERAL_CONTAINERS, Whole),
     (pod_spec::OS, Whole),
     (pod_spec::RESOURCE_CLAIMS, Whole),
+]);
+/// Also has the containers' resources, for validating [`DEVICE_STATUSES`].
+const SPEC_FOR_DEVICES: Mask = Except(&[
+    (pod_spec::VOLUMES, Nothing),
+    (pod_spec::CONTAINERS, CONTAINER_FOR_DEVICES),
+    (pod_spec::INIT_CONTAINERS, CONTAINER_FOR_DEVICES),
+]);
+const CONTAINER_FOR_DEVICES: Mask = Part(&[
+    (container::NAME, Whole),
+    (container::RESOURCES, Whole),
+    (container::RESTART_POLICY, Whole),
+    (container::RESTART_POLICY_RULES, Whole),
 ]);
 const ANNOTATIONS: &[u32] = &[METADATA, meta::ANNOTATIONS];
 const CHECKED_AGAINST_SPEC: [&[u32]; 5] = [
@@ -110,6 +123,18 @@ impl PodPart {
         // The status that a node reports is not validated.
         let needs_spec = has(ANNOTATIONS) || (node_of(user).is_none() && CHECKED_AGAINST_SPEC.into_iter().any(has));
         let read = if needs_spec { Except(&[(SPEC, SPEC_FOR_STATUS)]) } else { Except(&[(SPEC, Nothing)]) };
+        is_enough.then_some(Self { read, written: Except(&[(SPEC, Nothing)]) })
+    }
+
+    /// The part for a merge patch or strategic merge patch of the status, if it is for a pod and cannot affect the spec.
+    pub fn for_status_patch(registered: &RegisteredResource, user: &RequestContext, patch: &Value) -> Option<Self> {
+        let is_enough = registered.info.arm == Pod::ARM
+            && patch.as_object()?.keys().all(|key| key == "metadata" || key == "status");
+        let read = if node_of(user).is_some() {
+            Except(&[(SPEC, SPEC_FOR_STATUS)])
+        } else {
+            Except(&[(SPEC, SPEC_FOR_DEVICES)])
+        };
         is_enough.then_some(Self { read, written: Except(&[(SPEC, Nothing)]) })
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use apiserver_request::protobuf_field::without;
+use apiserver_request::{Patch, PatchKind, protobuf_field::without};
 use apiserver_storage::{Write, history, keys};
 use process_runtime::clock::Manual;
 use proto::{
@@ -178,6 +178,9 @@ async fn write(cluster: &Cluster, user: &str, target: Target<'_>, sent: Bytes, o
     let (api, before) = (cluster.api(), cluster.store.revision());
     let written = match target.subresource {
         "binding" => api.create(&state, target, sent, options).await,
+        _ if sent.starts_with(b"{") => {
+            api.patch(&state, target, Patch { kind: PatchKind::Strategic, body: &sent, force: false }, options).await
+        }
         _ => api.update(&state, target, sent, options).await,
     };
     settle().await;
@@ -234,6 +237,31 @@ async fn spliced_bindings_and_statuses_equal_the_general_path() {
         }
     }
     assert_eq!(codes, BTreeSet::from([200, 403, 409, 422]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn spliced_status_patches_equal_the_general_path() {
+    let (clock, mut random, mut codes) = (manual_clock(), StdRng::seed_from_u64(test_seeds::seed(1)), BTreeSet::new());
+    let (clusters, patches) = (pair(&clock).await, [STATUS_PATCHES, CONTAINER_STATES].concat());
+    for number in 0..20 {
+        let name = format!("pod-{number}");
+        if !store(&clusters, &patched(&pod(&name), &subset(POD_PATCHES, 0.3, &mut random)), "creator").await {
+            continue;
+        }
+        for _ in 0..10 {
+            clock.advance(Duration::from_secs(1));
+            let (user, patch) = (*["admin", NODE].choose(&mut random).unwrap(), *patches.choose(&mut random).unwrap());
+            let sent = Bytes::from(objects::yaml::parse(patch, "patch").unwrap().remove(0).value.to_string());
+            let mut effects = Vec::new();
+            for cluster in &clusters {
+                let target = Target { subresource: "status", ..cluster.target::<Pod>("default", &name) };
+                effects.push(write(cluster, user, target, sent.clone(), &options(user, false)).await);
+            }
+            assert_eq!(effects[0], effects[1], "{name} by {user}: {patch}");
+            codes.insert(code(&effects[0]));
+        }
+    }
+    assert!(codes.contains(&200) && codes.contains(&422) && !codes.contains(&500), "{codes:?}");
 }
 
 fn lease(node: &str) -> Lease {

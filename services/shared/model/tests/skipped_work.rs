@@ -109,7 +109,10 @@ fn check_patches(message: MessageId, is_strategic: bool, patches: &[Value]) {
         } else {
             [patch::merge(&whole, &body), Ok(parsed.apply(selected))]
         };
-        let [expected, mut found] = results.map(|result| result.map(|object| value_to_proto(message, &object)));
+        // When a merge patch removes a field, it moves another one, so that the order of warnings is arbitrary.
+        let ordered = |object: Value| if is_strategic { object } else { objects::json::sorted(object) };
+        let [expected, mut found] =
+            results.map(|result| result.map(|object| value_to_proto(message, &ordered(object))));
         if let Ok(Ok(decoded)) = &mut found {
             decoded.bytes = parsed.splice(&stored, &decoded.bytes).unwrap();
             stored.clone_from(&decoded.bytes);

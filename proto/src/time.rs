@@ -28,16 +28,18 @@ pub fn parse(text: &str) -> Result<(i64, i32), Error> {
 
 /// `2006-01-02T15:04:05Z`
 pub fn format(seconds: i64) -> String {
-    let mut text = String::with_capacity(20);
-    push(seconds, None, &mut text);
-    text
+    to_string(seconds, None)
 }
 
 /// `2006-01-02T15:04:05.000000Z`
 pub fn format_micros(seconds: i64, nanos: i32) -> String {
-    let mut text = String::with_capacity(27);
-    push(seconds, Some(nanos), &mut text);
-    text
+    to_string(seconds, Some(nanos))
+}
+
+fn to_string(seconds: i64, nanos: Option<i32>) -> String {
+    let mut text = Vec::new();
+    push(seconds, nanos, &mut text);
+    String::from_utf8(text).expect("a time is ASCII")
 }
 
 /// Whether Kubernetes' clients read this as "no time".
@@ -123,24 +125,31 @@ fn civil_from_days(days: i64) -> (i64, i64, i64) {
 }
 
 /// Times outside the years 1 to 9999 are written as the nearest that RFC 3339 can say.
-pub(crate) fn push(seconds: i64, nanos: Option<i32>, out: &mut String) {
+pub(crate) fn push(seconds: i64, nanos: Option<i32>, out: &mut Vec<u8>) {
     let seconds = seconds.clamp(ZERO_SECONDS, LAST_SECONDS);
     let (year, month, day) = civil_from_days(seconds.div_euclid(86_400));
     let clock = seconds.rem_euclid(86_400);
-    let mut number = |value: i64, width: u32, after: &str| {
-        for place in (0..width).rev() {
-            out.push((b'0' + (value / 10i64.pow(place) % 10) as u8) as char);
-        }
-        out.push_str(after);
+    let micros = i64::from(nanos.unwrap_or(0).clamp(0, 999_999_999)) / 1000;
+    let mut text = *b"0000-00-00T00:00:00.000000Z";
+    let mut two_digits = |at: usize, value: i64| {
+        text[at] += value as u8 / 10;
+        text[at + 1] += value as u8 % 10;
     };
-    number(year, 4, "-");
-    number(month, 2, "-");
-    number(day, 2, "T");
-    number(clock / 3600, 2, ":");
-    number(clock / 60 % 60, 2, ":");
-    number(clock % 60, 2, if nanos.is_some() { "." } else { "Z" });
-    if let Some(nanos) = nanos {
-        number(i64::from(nanos.clamp(0, 999_999_999)) / 1000, 6, "Z");
+    two_digits(0, year / 100);
+    two_digits(2, year % 100);
+    two_digits(5, month);
+    two_digits(8, day);
+    two_digits(11, clock / 3600);
+    two_digits(14, clock / 60 % 60);
+    two_digits(17, clock % 60);
+    if nanos.is_some() {
+        two_digits(20, micros / 10_000);
+        two_digits(22, micros / 100 % 100);
+        two_digits(24, micros % 100);
+        out.extend_from_slice(&text);
+    } else {
+        text[19] = b'Z';
+        out.extend_from_slice(&text[..20]);
     }
 }
 

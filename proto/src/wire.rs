@@ -59,6 +59,7 @@ impl<'a> Fields<'a> {
         Ok(Some((number, value)))
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Result<&'a [u8], Malformed> {
         let end = self.at.checked_add(length).filter(|end| *end <= self.whole.len());
         let end = end.ok_or(Malformed("a field that is longer than its message"))?;
@@ -73,6 +74,17 @@ impl<'a> Fields<'a> {
     /// If no whole number follows.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
+        let (value, length) = match self.whole.get(self.at..) {
+            Some(&[low @ 0..0x80, ..]) => (u64::from(low), 1),
+            Some(&[low, high @ 0..0x80, ..]) => (u64::from(low & 0x7f) | (u64::from(high) << 7), 2),
+            _ => return self.long_varint(),
+        };
+        self.at += length;
+        Ok(value)
+    }
+
+    #[inline(never)]
+    fn long_varint(&mut self) -> Result<u64, Malformed> {
         let mut value = 0u64;
         for shift in (0..70).step_by(7) {
             let byte = *self.whole.get(self.at).ok_or(Malformed("truncated number"))?;
@@ -124,9 +136,18 @@ pub fn put_bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
 /// # Panics
 /// If `from` is beyond the end of `out`.
 pub fn wrap(number: u32, from: usize, out: &mut Vec<u8>) {
+    let end = out.len();
+    if number < 16 && end - from < 0x80 {
+        // A head of constant size is copied without calls.
+        out.extend_from_slice(&[0; 2]);
+        out.copy_within(from..end, from + 2);
+        out[from] = (number << 3 | 2) as u8;
+        out[from + 1] = (end - from) as u8;
+        return;
+    }
     let mut head = [0u8; 20];
     let mut used = 0;
-    for mut value in [u64::from(number << 3 | 2), (out.len() - from) as u64] {
+    for mut value in [u64::from(number << 3 | 2), (end - from) as u64] {
         while value >= 0x80 {
             head[used] = value as u8 | 0x80;
             used += 1;
@@ -135,7 +156,6 @@ pub fn wrap(number: u32, from: usize, out: &mut Vec<u8>) {
         head[used] = value as u8;
         used += 1;
     }
-    let end = out.len();
     out.extend_from_slice(&head[..used]);
     out.copy_within(from..end, from + used);
     out[from..from + used].copy_from_slice(&head[..used]);

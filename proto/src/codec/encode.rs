@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use super::{
     DEPTH_MAX, Error, custom_object,
     json::Reader,
+    lookup::{content, no_time, occurrences, timestamp, varint},
     schema::{Cardinality, Field, FieldType, Message, MessageId, Scalar, Schema, schema},
     text,
 };
@@ -58,6 +59,8 @@ pub fn proto_to_value(
 /// A message inside one that JSON does not show.
 type Inner<'b> = (MessageId, Cow<'b, [u8]>);
 
+type MapEntry<'b> = (&'b [u8], Option<Value<'b>>);
+
 struct Encoder {
     schema: &'static Schema,
 }
@@ -68,6 +71,7 @@ impl From<Malformed> for Error {
     }
 }
 
+#[cold]
 pub(super) fn wrong(reason: &str) -> Error {
     Error::Protobuf { path: String::new(), reason: reason.to_owned() }
 }
@@ -108,22 +112,37 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
         let mut values: SmallVec<[(u16, Value<'_>); 16]> = SmallVec::new();
-        let mut in_order = true;
+        let (mut in_order, mut previous) = (true, 0);
         let mut fields = Fields::new(bytes);
         while let Some((number, value)) = fields.next()? {
             if let Some(index) = message.index_of(number) {
-                in_order &= values.last().is_none_or(|last| last.0 <= index);
+                in_order &= previous <= index;
+                previous = index;
                 values.push((index, value));
             }
         }
         if !in_order {
             values.sort_by_key(|value| value.0);
         }
-        let mut rest = values.as_slice();
-        for (index, field) in message.fields.iter().enumerate() {
-            let count = rest.iter().take_while(|value| usize::from(value.0) == index).count();
-            let (present, behind) = rest.split_at(count);
+        // Merges two sorted lists. Most fields of a message are in neither.
+        let (mut rest, mut shown) = (values.as_slice(), message.shown_if_absent.as_slice());
+        loop {
+            let next_shown = shown.first().copied().unwrap_or(u16::MAX);
+            let index = rest.first().map_or(next_shown, |value| value.0.min(next_shown));
+            let Some(field) = message.fields.get(usize::from(index)) else { break };
+            shown = &shown[usize::from(index == next_shown)..];
+            let (present, behind) = rest.split_at(rest.iter().position(|value| value.0 != index).unwrap_or(rest.len()));
             rest = behind;
+            // The most common kind of field needs none of the rules below.
+            if let [(_, Value::Bytes(string @ [_, ..]))] = present
+                && matches!(field.field_type, FieldType::Scalar(Scalar::String))
+                && matches!(field.cardinality, Cardinality::Single | Cardinality::Optional)
+                && text::is_plain(string)
+            {
+                start(&field.json_key, first, out);
+                text::push_plain(string, out);
+                continue;
+            }
             self.field(field, present, depth, first, out).map_err(|error| match field.schema.inlined {
                 true => error,
                 false => error.within(format_args!("{}", field.json_name)),
@@ -256,7 +275,7 @@ impl Encoder {
         if depth >= DEPTH_MAX {
             return Err(Error::Depth { path: String::new() });
         }
-        let mut entries: Vec<(&[u8], Option<Value<'_>>)> = Vec::with_capacity(present.len());
+        let mut entries: SmallVec<[MapEntry<'_>; 8]> = SmallVec::with_capacity(present.len());
         for (_, entry) in present {
             let Value::Bytes(entry) = entry else { return Err(wrong("expected a map entry, found a number")) };
             let (mut key, mut value) = (&b""[..], None);
@@ -280,12 +299,11 @@ impl Encoder {
             if entries.get(index + 1).is_some_and(|next| next.0 == *key) {
                 continue;
             }
-            let key = utf8(key)?;
             if !first {
                 out.push(b',');
             }
             first = false;
-            text::push_string(key, out);
+            push_utf8(key, out)?;
             out.push(b':');
             let written = match (value_type, value) {
                 (FieldType::Message(id), None) => self.message(id, b"", depth + 1, out),
@@ -293,7 +311,7 @@ impl Encoder {
                 (FieldType::Message(_), Some(_)) => Err(wrong("expected a message, found a number")),
                 (FieldType::Scalar(scalar), value) => self.scalar(scalar, value.unwrap_or(zero(scalar)), out),
             };
-            written.map_err(|error| error.within(format_args!("{key}")))?;
+            written.map_err(|error| error.within(format_args!("{}", String::from_utf8_lossy(key))))?;
         }
         out.push(b'}');
         Ok(())
@@ -304,26 +322,26 @@ impl Encoder {
         match message.form {
             Form::Plain => return self.object(id, bytes, None, depth + 1, out),
             Form::Time | Form::MicroTime => {
-                if no_time(bytes)? {
+                let (seconds, nanos) = timestamp(bytes)?;
+                if bytes.is_empty() || time::is_zero(seconds, nanos) {
                     out.extend_from_slice(b"null");
                 } else {
-                    let (seconds, nanos) = timestamp(bytes)?;
-                    let mut text = String::with_capacity(32);
-                    time::push(seconds, (message.form == Form::MicroTime).then_some(nanos), &mut text);
-                    text::push_string(&text, out);
+                    out.push(b'"');
+                    time::push(seconds, (message.form == Form::MicroTime).then_some(nanos), out);
+                    out.push(b'"');
                 }
             }
             Form::Duration => {
                 let nanos = varint(bytes, 1)?;
                 text::push_string(&crate::duration::format(nanos as i64), out);
             }
-            Form::Quantity => match utf8(content(bytes, 1)?)? {
-                "" => out.extend_from_slice(b"\"0\""),
-                text => text::push_string(text, out),
+            Form::Quantity => match content(bytes, 1)? {
+                [] => out.extend_from_slice(b"\"0\""),
+                text => push_utf8(text, out)?,
             },
             Form::IntOrString => match varint(bytes, 1)? {
                 0 => text::push_integer(i64::from(varint(bytes, 2)? as i32), out),
-                _ => text::push_string(utf8(content(bytes, 3)?)?, out),
+                _ => push_utf8(content(bytes, 3)?, out)?,
             },
             Form::RawJson => self.raw_json(content(bytes, 1)?, depth, out)?,
             Form::Items => self.only_list(message, 1, bytes, depth, out)?,
@@ -380,7 +398,7 @@ impl Encoder {
 
     fn scalar(&self, scalar: Scalar, value: Value<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
         match (scalar, value) {
-            (Scalar::String, Value::Bytes(bytes)) => text::push_string(utf8(bytes)?, out),
+            (Scalar::String, Value::Bytes(bytes)) => push_utf8(bytes, out)?,
             (Scalar::Bytes, Value::Bytes(bytes)) => {
                 out.push(b'"');
                 let from = out.len();
@@ -404,6 +422,7 @@ impl Encoder {
     }
 }
 
+#[inline]
 pub(super) fn start(key: &str, first: &mut bool, out: &mut Vec<u8>) {
     if !*first {
         out.push(b',');
@@ -428,8 +447,13 @@ fn is_zero(value: Value<'_>) -> bool {
     }
 }
 
-fn utf8(bytes: &[u8]) -> Result<&str, Error> {
-    std::str::from_utf8(bytes).map_err(|_| wrong("string is not valid UTF-8"))
+fn push_utf8(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+    if text::is_plain(bytes) {
+        text::push_plain(bytes, out);
+    } else {
+        text::push_string(std::str::from_utf8(bytes).map_err(|_| wrong("string is not valid UTF-8"))?, out);
+    }
+    Ok(())
 }
 
 /// A message that came in several parts is their concatenation, which is protobuf's merge.
@@ -446,52 +470,4 @@ pub(super) fn joined<'b>(present: &[(u16, Value<'b>)]) -> Result<Cow<'b, [u8]>, 
             Ok(Cow::Owned(parts?.concat()))
         }
     }
-}
-
-fn occurrences(bytes: &[u8], number: u32) -> Result<Vec<(u16, Value<'_>)>, Error> {
-    let mut found = Vec::new();
-    let mut fields = Fields::new(bytes);
-    while let Some((n, value)) = fields.next()? {
-        if n == number {
-            found.push((0, value));
-        }
-    }
-    Ok(found)
-}
-
-pub(super) fn varint(bytes: &[u8], number: u32) -> Result<u64, Error> {
-    let mut found = 0;
-    let mut fields = Fields::new(bytes);
-    while let Some((n, value)) = fields.next()? {
-        if n == number {
-            let Value::Varint(value) = value else { return Err(wrong("wrong wire type for a number")) };
-            found = value;
-        }
-    }
-    Ok(found)
-}
-
-pub(super) fn content(bytes: &[u8], number: u32) -> Result<&[u8], Error> {
-    let mut found = &bytes[..0];
-    let mut fields = Fields::new(bytes);
-    while let Some((n, value)) = fields.next()? {
-        if n == number {
-            let Value::Bytes(value) = value else { return Err(wrong("expected bytes, found a number")) };
-            found = value;
-        }
-    }
-    Ok(found)
-}
-
-pub(super) fn timestamp(bytes: &[u8]) -> Result<(i64, i32), Error> {
-    Ok((varint(bytes, 1)? as i64, varint(bytes, 2)? as i32))
-}
-
-/// An empty time, or the first second of year one, is none.
-pub(super) fn no_time(bytes: &[u8]) -> Result<bool, Error> {
-    if bytes.is_empty() {
-        return Ok(true);
-    }
-    let (seconds, nanos) = timestamp(bytes)?;
-    Ok(time::is_zero(seconds, nanos))
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Error, text};
+use super::{Error, compact, text};
 
 /// Nested arrays and objects in one document; serde_json has about the same bound.
 const DEPTH_MAX: usize = 120;
@@ -22,10 +22,12 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[cold]
     fn fail<T>(&self, reason: &str) -> Result<T, Error> {
         Err(syntax(self.text.as_bytes(), self.at, reason))
     }
 
+    #[inline]
     fn byte(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
@@ -131,25 +133,12 @@ impl<'a> Reader<'a> {
     pub fn string(&mut self) -> Result<Cow<'a, str>, Error> {
         let start = self.at + 1;
         let bytes = self.text.as_bytes();
-        let mut at = start;
-        loop {
-            match bytes.get(at) {
-                Some(b'"') => {
-                    self.at = at + 1;
-                    return Ok(Cow::Borrowed(&self.text[start..at]));
-                }
-                Some(b'\\') => return self.escaped_string(start, at),
-                Some(byte) if *byte >= b' ' => at += 1,
-                _ => {
-                    self.at = at;
-                    return self.fail(if at < bytes.len() {
-                        "a control character in a string"
-                    } else {
-                        "unterminated string"
-                    });
-                }
-            }
+        let at = start + text::unescaped_len(&bytes[start..]);
+        if bytes.get(at) != Some(&b'"') {
+            return self.escaped_string(start, at);
         }
+        self.at = at + 1;
+        Ok(Cow::Borrowed(&self.text[start..at]))
     }
 
     #[cold]
@@ -158,10 +147,7 @@ impl<'a> Reader<'a> {
         value.push_str(&self.text[start..escape]);
         self.at = escape;
         loop {
-            let plain = self.text.as_bytes()[self.at..]
-                .iter()
-                .take_while(|b| **b >= b' ' && **b != b'"' && **b != b'\\')
-                .count();
+            let plain = text::unescaped_len(&self.text.as_bytes()[self.at..]);
             value.push_str(&self.text[self.at..self.at + plain]);
             self.at += plain;
             match self.byte() {
@@ -262,8 +248,23 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Reads the next value only if its copy would be identical.
+    fn compact_value(&mut self) -> Option<&'a [u8]> {
+        let json: &'a [u8] = &self.text.as_bytes()[self.at..];
+        let length = json.len() - compact::after_value(json, DEPTH_MAX.saturating_sub(self.depth))?.len();
+        self.at += length;
+        Some(&json[..length])
+    }
+
     /// Copies the next value without its white space, checked to be JSON.
     pub fn copy(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+        let Some(value) = self.compact_value() else { return self.copy_tokens(out) };
+        out.extend_from_slice(value);
+        Ok(())
+    }
+
+    /// Does not call [`Self::copy`] for nested values, which would scan the text once per level.
+    pub fn copy_tokens(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
         match self.peek()? {
             b'{' => {
                 self.open()?;
@@ -277,7 +278,7 @@ impl<'a> Reader<'a> {
                     comma = true;
                     text::push_string(&key, out);
                     out.push(b':');
-                    self.copy(out)?;
+                    self.copy_tokens(out)?;
                 }
                 out.push(b'}');
             }
@@ -291,7 +292,7 @@ impl<'a> Reader<'a> {
                         out.push(b',');
                     }
                     comma = true;
-                    self.copy(out)?;
+                    self.copy_tokens(out)?;
                 }
                 out.push(b']');
             }
@@ -306,12 +307,16 @@ impl<'a> Reader<'a> {
 
     /// Reads over the next value, checked to be JSON.
     pub fn skip(&mut self) -> Result<(), Error> {
+        if self.compact_value().is_some() { Ok(()) } else { self.skip_tokens() }
+    }
+
+    fn skip_tokens(&mut self) -> Result<(), Error> {
         match self.peek()? {
             b'{' => {
                 self.open()?;
                 let mut first = true;
                 while self.next_key(&mut first)?.is_some() {
-                    self.skip()?;
+                    self.skip_tokens()?;
                 }
                 Ok(())
             }
@@ -319,7 +324,7 @@ impl<'a> Reader<'a> {
                 self.open()?;
                 let mut first = true;
                 while self.next_element(&mut first)? {
-                    self.skip()?;
+                    self.skip_tokens()?;
                 }
                 Ok(())
             }

@@ -4,12 +4,14 @@
 //! canonical: fields in number order, map keys sorted, zero scalars left out where the field is not `optional`, empty
 //! struct values left out, quantities in their one form. They are the bytes prost writes for the same object.
 
+mod compact;
 mod custom_object;
 mod decode;
 mod descriptor;
 mod duplicates;
 mod encode;
 mod json;
+mod lookup;
 mod normalize;
 mod schema;
 mod text;
@@ -132,6 +134,7 @@ impl Error {
     }
 
     /// Puts an outer path in front, while an error leaves the nested messages.
+    #[cold]
     fn within(mut self, outer: fmt::Arguments<'_>) -> Self {
         match &mut self {
             Self::Syntax { .. } => {}

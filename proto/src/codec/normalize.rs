@@ -7,8 +7,8 @@ use std::{io::Write, str::from_utf8};
 
 use super::{
     decode::{is_zero_value, put_integer, put_text},
-    encode::{content, no_time, timestamp, varint},
     json::Reader,
+    lookup::{content, no_time, timestamp, varint},
     schema::{Cardinality, Field, FieldType, Message, MessageId, Scalar, schema},
 };
 use crate::{

@@ -54,6 +54,8 @@ pub struct Message {
     pub fields: Vec<Field>,
     /// Index into `fields` by field number; [`NONE`] where there is none.
     by_number: Vec<u16>,
+    /// Ascending indexes of the fields that JSON may show although protobuf lacks them.
+    pub(super) shown_if_absent: Vec<u16>,
     /// Ordered by length, then bytes.
     json_fields: Vec<JsonField>,
 }
@@ -231,6 +233,7 @@ impl Schema {
 impl Index<MessageId> for Schema {
     type Output = Message;
 
+    #[inline]
     fn index(&self, id: MessageId) -> &Message {
         &self.messages[usize::from(id.0)]
     }
@@ -370,8 +373,12 @@ fn message(
     let numbers = fields.iter().map(|field| field.number as usize + 1).max().unwrap_or(0);
     assert!(numbers <= 4096, "{full_name}: the table of field numbers is made for small ones");
     let mut by_number = vec![NONE; numbers];
+    let mut shown_if_absent = Vec::new();
     for (index, field) in fields.iter().enumerate() {
         by_number[field.number as usize] = index as u16;
+        if field.schema.required || field.is_struct_value() {
+            shown_if_absent.push(index as u16);
+        }
     }
     Message {
         full_name,
@@ -383,6 +390,7 @@ fn message(
         is_atomic: options.atomic,
         fields,
         by_number,
+        shown_if_absent,
         json_fields: Vec::new(),
     }
 }

@@ -2,17 +2,73 @@
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
+/// Masks for eight bytes at once.
+const ONES: u64 = u64::from_le_bytes([1; 8]);
+const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
+const SPACES: u64 = u64::from_le_bytes([b' '; 8]);
+const QUOTES: u64 = u64::from_le_bytes([b'"'; 8]);
+const BACKSLASHES: u64 = u64::from_le_bytes([b'\\'; 8]);
+
+#[inline]
+fn needs_escape(byte: u8) -> bool {
+    byte < b' ' || byte == b'"' || byte == b'\\'
+}
+
+/// Zero if no byte needs an escape. Otherwise the lowest set bit is in the first byte that does: only such a byte makes a
+/// subtraction borrow, and the borrow affects only later bytes.
+#[inline]
+fn escape_bits(word: u64) -> u64 {
+    let borrows =
+        word.wrapping_sub(SPACES) | (word ^ QUOTES).wrapping_sub(ONES) | (word ^ BACKSLASHES).wrapping_sub(ONES);
+    borrows & !word & HIGH_BITS
+}
+
+/// The number of bytes before the first quote, backslash or control character.
+#[inline]
+pub(super) fn unescaped_len(bytes: &[u8]) -> usize {
+    let mut rest = bytes;
+    while let Some((word, after)) = rest.split_first_chunk::<8>() {
+        let bits = escape_bits(u64::from_le_bytes(*word));
+        if bits != 0 {
+            return bytes.len() - rest.len() + bits.trailing_zeros() as usize / 8;
+        }
+        rest = after;
+    }
+    bytes.len() - rest.len() + rest.iter().position(|byte| needs_escape(*byte)).unwrap_or(rest.len())
+}
+
+/// Whether the bytes are ASCII and need no escapes.
+#[inline]
+pub(super) fn is_plain(bytes: &[u8]) -> bool {
+    let is_plain_word = |word: u64| (escape_bits(word) | (word & HIGH_BITS)) == 0;
+    // The last word overlaps the previous one, which saves a loop over the remaining bytes.
+    if let Some(last) = bytes.last_chunk::<8>() {
+        let (words, _) = bytes.as_chunks::<8>();
+        words.iter().all(|word| is_plain_word(u64::from_le_bytes(*word))) && is_plain_word(u64::from_le_bytes(*last))
+    } else if let (Some(first), Some(last)) = (bytes.first_chunk::<4>(), bytes.last_chunk::<4>()) {
+        is_plain_word(u64::from(u32::from_le_bytes(*first)) | (u64::from(u32::from_le_bytes(*last)) << 32))
+    } else {
+        bytes.iter().all(|byte| byte.is_ascii() && !needs_escape(*byte))
+    }
+}
+
+/// A JSON string of bytes that need no escapes.
+#[inline]
+pub(super) fn push_plain(bytes: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    out.extend_from_slice(bytes);
+    out.push(b'"');
+}
+
 /// A JSON string with its quotes.
 pub(super) fn push_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
-    let bytes = text.as_bytes();
-    let mut written = 0;
-    for (at, byte) in bytes.iter().enumerate() {
-        if *byte >= b' ' && *byte != b'"' && *byte != b'\\' {
-            continue;
-        }
-        out.extend_from_slice(&bytes[written..at]);
-        written = at + 1;
+    let mut rest = text.as_bytes();
+    loop {
+        let (unescaped, after) = rest.split_at(unescaped_len(rest));
+        out.extend_from_slice(unescaped);
+        let Some((byte, after)) = after.split_first() else { break };
+        rest = after;
         match byte {
             b'"' => out.extend_from_slice(b"\\\""),
             b'\\' => out.extend_from_slice(b"\\\\"),
@@ -25,7 +81,6 @@ pub(super) fn push_string(text: &str, out: &mut Vec<u8>) {
             }
         }
     }
-    out.extend_from_slice(&bytes[written..]);
     out.push(b'"');
 }
 
@@ -86,6 +141,22 @@ mod tests {
             let mut out = Vec::new();
             push_integer(value, &mut out);
             assert_eq!(out, value.to_string().into_bytes());
+        }
+    }
+
+    #[test]
+    fn every_byte_is_classified_at_every_position() {
+        for length in 1..=20_usize {
+            for at in 0..length {
+                for byte in 0..=u8::MAX {
+                    for filler in [b' ', b'#', b']', 0xa2] {
+                        let mut bytes = vec![filler; length];
+                        bytes[at] = byte;
+                        assert_eq!(unescaped_len(&bytes), if needs_escape(byte) { at } else { length }, "{bytes:?}");
+                        assert_eq!(is_plain(&bytes), bytes.is_ascii() && !needs_escape(byte), "{bytes:?}");
+                    }
+                }
+            }
         }
     }
 

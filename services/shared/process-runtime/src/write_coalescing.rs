@@ -11,17 +11,25 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::{Semaphore, SemaphorePermit},
+};
 use tonic::transport::server::Connected;
 
 /// Buffer limit; larger writes are not copied.
 const WAITING_BYTES_MAX: usize = 16 << 10;
 /// The limit for [`CoalescedWrites::if_http2`]. An API server may write to thousands of connections at once.
 const SMALL_WAITING_BYTES_MAX: usize = 4 << 10;
+/// The limit of such a connection during a burst of large frames. rustls encrypts this much for one system call.
+const BURST_BYTES_MAX: usize = 64 << 10;
 /// The HTTP/2 connection preface (RFC 9113, section 3.4).
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Unused buffers that a thread keeps.
 const SPARE_BUFFERS_MAX: usize = 32;
+
+/// Limits the number of burst buffers in the process. A connection that gets none writes each large frame separately.
+static BURSTS: Semaphore = Semaphore::const_new(32);
 
 thread_local! {
     /// Empty buffers. A connection holds one only while it has unwritten bytes.
@@ -46,11 +54,20 @@ pub struct CoalescedWrites<T> {
     is_deferred: bool,
     /// The buffer limit; `None` until the protocol is known.
     bytes_max: Option<usize>,
+    /// Held while `waiting` exceeds that limit.
+    burst: Option<SemaphorePermit<'static>>,
 }
 
 impl<T> CoalescedWrites<T> {
     pub fn of(io: T) -> CoalescedWrites<T> {
-        CoalescedWrites { io, waiting: Vec::new(), written: 0, is_deferred: false, bytes_max: Some(WAITING_BYTES_MAX) }
+        CoalescedWrites {
+            io,
+            waiting: Vec::new(),
+            written: 0,
+            is_deferred: false,
+            bytes_max: Some(WAITING_BYTES_MAX),
+            burst: None,
+        }
     }
 
     /// Combines writes only if the first read returns the HTTP/2 preface.
@@ -60,6 +77,23 @@ impl<T> CoalescedWrites<T> {
 }
 
 impl<T: AsyncWrite + Unpin> CoalescedWrites<T> {
+    /// Whether `len` more bytes may be buffered. Begins a burst if they need one.
+    fn make_room(&mut self, len: usize) -> bool {
+        let total = self.waiting.len() + len;
+        if total <= self.bytes_max.unwrap_or(0) {
+            return true;
+        }
+        if total > BURST_BYTES_MAX || self.bytes_max != Some(SMALL_WAITING_BYTES_MAX) {
+            return false;
+        }
+        if len > SMALL_WAITING_BYTES_MAX {
+            self.burst = self.burst.take().or_else(|| BURSTS.try_acquire().ok());
+            // HTTP/2 flushes after each large frame, even if more are queued.
+            self.is_deferred = false;
+        }
+        self.burst.is_some()
+    }
+
     fn write_out(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.waiting.len() {
             match ready!(Pin::new(&mut self.io).poll_write(context, &self.waiting[self.written..]))? {
@@ -67,7 +101,10 @@ impl<T: AsyncWrite + Unpin> CoalescedWrites<T> {
                 more => self.written += more,
             }
         }
-        recycle(std::mem::take(&mut self.waiting));
+        let buffer = std::mem::take(&mut self.waiting);
+        if self.burst.take().is_none() {
+            recycle(buffer);
+        }
         (self.written, self.is_deferred) = (0, false);
         Poll::Ready(Ok(()))
     }
@@ -85,16 +122,18 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescedWrites<T> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let len: usize = parts.iter().map(|part| part.len()).sum();
-        if this.waiting.len() + len <= this.bytes_max.unwrap_or(0) {
-            if this.waiting.capacity() == 0 {
-                this.waiting = SPARE_BUFFERS.with_borrow_mut(Vec::pop).unwrap_or_default();
+        if !this.make_room(len) {
+            ready!(this.write_out(context))?;
+            if !this.make_room(len) {
+                return Pin::new(&mut this.io).poll_write_vectored(context, parts);
             }
-            this.waiting.reserve(len);
-            parts.iter().for_each(|part| this.waiting.extend_from_slice(part));
-            return Poll::Ready(Ok(len));
         }
-        ready!(this.write_out(context))?;
-        Pin::new(&mut this.io).poll_write_vectored(context, parts)
+        if this.waiting.capacity() == 0 && this.burst.is_none() {
+            this.waiting = SPARE_BUFFERS.with_borrow_mut(Vec::pop).unwrap_or_default();
+        }
+        this.waiting.reserve(len);
+        parts.iter().for_each(|part| this.waiting.extend_from_slice(part));
+        Poll::Ready(Ok(len))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -188,6 +227,24 @@ mod tests {
             connection.read_exact(&mut vec![0; request.len()]).await.unwrap();
             connection.write_all(b"response").await.unwrap();
             assert_eq!(connection.io.writer().0.len(), writes);
+        }
+    }
+
+    #[tokio::test]
+    async fn large_frames_share_writes_while_a_burst_buffer_is_free() {
+        let frames: Vec<Vec<u8>> = (0..7).map(|byte| vec![byte; 20_000]).collect();
+        for (taken, writes) in [(0, 3), (BURSTS.available_permits(), 7)] {
+            let _others = BURSTS.try_acquire_many(taken as u32).unwrap();
+            let mut connection = CoalescedWrites::if_http2(tokio::io::join(PREFACE, Writes::default()));
+            connection.read_exact(&mut [0; PREFACE.len()]).await.unwrap();
+            for frame in &frames {
+                connection.write_all(frame).await.unwrap();
+                connection.flush().await.unwrap();
+            }
+            connection.flush().await.unwrap();
+            assert_eq!(connection.io.writer().0.len(), writes);
+            assert!(connection.io.writer().0.concat() == frames.concat());
+            assert!(connection.burst.is_none() && connection.waiting.capacity() == 0);
         }
     }
 

@@ -31,6 +31,8 @@ use crate::query::{InitialEvents, Watch};
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// Largest timeout. Clients start a new watch afterwards.
 const LIFETIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// Events that are ready together share a chunk until it has this size.
+const CHUNK_BYTES: usize = 32 << 10;
 /// Annotation of the bookmark after the initial events (KEP-3157).
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
@@ -88,7 +90,7 @@ impl EventStream {
     /// The next chunk of the body; `None` at the end.
     async fn next(&mut self) -> Option<Bytes> {
         let mut out = Vec::new();
-        while out.is_empty() && !self.is_over {
+        while out.len() < CHUNK_BYTES && !self.is_over {
             tokio::select! {
                 biased;
                 batch = self.watch_stream.next() => match batch {
@@ -96,6 +98,7 @@ impl EventStream {
                     Some(Err(error)) => self.fail(&error, &mut out),
                     None => self.is_over = true,
                 },
+                () = std::future::ready(()), if !out.is_empty() => break,
                 _ = self.bookmarks.tick(), if self.watch.bookmarks => self.bookmark(&mut out),
                 () = &mut self.ends => {
                     self.bookmark(&mut out);
@@ -316,6 +319,19 @@ mod tests {
             {"type":"DELETED","object":{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"b","resourceVersion":"6"}}}
         "#]]
         .assert_eq(&String::from_utf8(lines).unwrap());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ready_events_share_bounded_chunks_without_waiting() {
+        let batches: Vec<Result<Batch>> =
+            (100..500).map(|revision| Ok(batch(revision, &[(ChangeKind::Added, "a")]))).collect();
+        let watch_stream: WatchStream = stream::iter(batches).chain(stream::pending()).boxed();
+        let writer = EventWriter::new(gvk(), format(Encoding::Json, View::Full), process_runtime::clock::system());
+        let start = Instant::now();
+        let chunks = chunks(watch_stream, watch(3, InitialEvents::Sent, false), writer, Duration::from_secs(9));
+        let chunks: Vec<Bytes> = chunks.take(2).collect().await;
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        assert_eq!(String::from_utf8(chunks.concat()).unwrap().lines().count(), 400);
     }
 
     #[tokio::test]

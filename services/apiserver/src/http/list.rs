@@ -13,7 +13,7 @@ use apiserver_verbs::{
 };
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
-use futures::{Stream, stream};
+use futures::{Stream, future, stream};
 use http::StatusCode;
 use prost::{Message, encoding};
 use proto::{codec, envelope, k8s::meta::v1::ListMeta};
@@ -31,6 +31,8 @@ use crate::audit_hints::Streamed;
 
 /// Bytes that are sent at once.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Leaves room for the object that completes a chunk.
+const CHUNK_CAPACITY: usize = CHUNK_BYTES + (32 << 10);
 /// The answer breaks off if the client takes nothing for so long.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,9 +52,10 @@ pub async fn answer(
     let first = api.list(state, target, options.clone()).await?;
     let rest = ListRest::of(api, state, &target, options, &first)?;
     let is_long = rest.is_some();
-    // Text can be many times as large as the stored objects, which is more than a list has reserved.
+    // Text can be many times as large as the stored objects, which is more than a list has reserved. A client can also
+    // decode one chunk while the next is encoded.
     let is_large = || first.items.iter().map(|stored| stored.raw.len()).sum::<usize>() > CHUNK_BYTES;
-    if !(is_long || state.memory.is_limited() && is_large()) {
+    if !(is_long || is_large()) {
         return whole(gvk, &first, format);
     }
     let encoder = ListEncoder::new(gvk, format);
@@ -83,24 +86,44 @@ async fn send(
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
     let (mut out, mut next) = (head, Some(first));
+    out.reserve(CHUNK_CAPACITY);
     while let Some(part) = next {
-        for stored in part.items {
-            encoder.write(&stored, &mut out)?;
-            if out.len() >= CHUNK_BYTES {
-                send_chunk(sender, std::mem::take(&mut out)).await?;
-            }
-        }
-        next = match &mut rest {
-            Some(rest) => rest.next().await?,
-            None => None,
-        };
+        // The store reads the next part while this one is sent.
+        let reading = read_next(rest.as_mut());
+        next = future::try_join(reading, send_part(&mut encoder, part, &mut out, sender)).await?.0;
     }
     out.extend_from_slice(encoder.tail().as_bytes());
+    // An unsent chunk is charged by its length.
+    out.shrink_to_fit();
     // An empty chunk marks the end.
     if !out.is_empty() {
         send_chunk(sender, out).await?;
     }
     send_chunk(sender, Vec::new()).await
+}
+
+async fn read_next(rest: Option<&mut ListRest>) -> Result<Option<ObjectList>> {
+    match rest {
+        Some(rest) => rest.next().await,
+        None => Ok(None),
+    }
+}
+
+/// Sends the complete chunks, and leaves the remaining bytes in `out`.
+async fn send_part(
+    encoder: &mut ListEncoder,
+    part: ObjectList,
+    out: &mut Vec<u8>,
+    sender: &mpsc::Sender<Bytes>,
+) -> Result<()> {
+    for stored in part.items {
+        encoder.write(&stored, out)?;
+        if out.len() >= CHUNK_BYTES {
+            send_chunk(sender, std::mem::take(out)).await?;
+            out.reserve(CHUNK_CAPACITY);
+        }
+    }
+    Ok(())
 }
 
 async fn send_chunk(sender: &mpsc::Sender<Bytes>, chunk: Vec<u8>) -> Result<()> {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::budget::{Account, Pool, Reservation};
 use crate::status_error::{Result, StatusError};
 
-/// One part of a list: as stored, with its resource versions, and encoded.
+/// One part of a list as stored and with its resource versions, and the part that is being sent.
 pub const LIST_BYTES: usize = 12 << 20;
 /// How long a request waits for memory.
 const WAIT_MAX: Duration = Duration::from_secs(10);

@@ -41,6 +41,20 @@ impl<'a> Fields<'a> {
         if self.at == self.whole.len() {
             return Ok(None);
         }
+        // Most fields are short strings or messages with a number below 16.
+        if let Some(&[tag @ 8..0x80, length @ 0..0x80, ..]) = self.whole.get(self.at..)
+            && tag & 7 == 2
+            && let Some(bytes) = self.whole.get(self.at + 2..self.at + 2 + usize::from(length))
+        {
+            self.at += 2 + bytes.len();
+            return Ok(Some((u32::from(tag >> 3), Value::Bytes(bytes))));
+        }
+        self.any_field()
+    }
+
+    /// Separate, so that [`Self::next`] is small enough to be inlined.
+    #[inline(never)]
+    fn any_field(&mut self) -> Result<Option<(u32, Value<'a>)>, Malformed> {
         let tag = self.varint()?;
         let number = u32::try_from(tag >> 3).map_err(|_| Malformed("a field number out of range"))?;
         if number == 0 || number > 0x1fff_ffff {
@@ -159,4 +173,22 @@ pub fn wrap(number: u32, from: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(&head[..used]);
     out.copy_within(from..end, from + used);
     out[from..from + used].copy_from_slice(&head[..used]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_forms_agree_with_the_general_ones() {
+        for head in 0..=u16::MAX {
+            let mut bytes = [1_u8; 130];
+            bytes[..2].copy_from_slice(&head.to_le_bytes());
+            for length in [1, 2, 9, 130] {
+                let (mut short, mut general) = (Fields::new(&bytes[..length]), Fields::new(&bytes[..length]));
+                assert_eq!(short.clone().varint(), general.clone().long_varint());
+                assert_eq!((short.next(), short.offset()), (general.any_field(), general.offset()));
+            }
+        }
+    }
 }

@@ -4,16 +4,20 @@
 use std::{
     collections::{BTreeMap, HashMap},
     convert::Infallible,
+    sync::OnceLock,
     time::{Duration, Instant},
 };
 
 use api_client::{Selection, WatchRequest, WatchSet};
-use futures::{StreamExt, future::join_all};
+use futures::{
+    StreamExt,
+    future::{join, join_all},
+};
 use proto::{
     Kind,
     k8s::{
         apps::v1::Deployment,
-        core::v1::{Event, Pod},
+        core::v1::{Event, Namespace, Pod, ServiceAccount},
         meta::v1::DeleteOptions,
     },
 };
@@ -24,7 +28,7 @@ use crate::{
     rest_nodes,
     server::Server,
     surroundings,
-    workloads::{REPLICAS, deployment, rolling_update},
+    workloads::{REPLICAS, deployment, new_deployment, rolling_update},
 };
 
 /// Between two looks at the server's memory, and between two writes that are timed.
@@ -32,6 +36,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds_count";
 /// Deployments that are created or deleted at a time.
 const CONCURRENT: usize = 3;
+/// The namespace of the one-pod Deployments that are timed during the update, and the pause between them.
+const OTHER_TENANT: &str = "other-tenant";
+const SMALL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 #[group(id = "large")]
@@ -125,7 +132,7 @@ async fn measure(server: &Server, flags: &Flags, began: Instant) {
     }
     list_all_pods(server).await;
     if let Some(names) = names.get(..updated.min(deployments)).filter(|names| !names.is_empty()) {
-        update(server, names).await;
+        update(server, names, flags).await;
     }
     let answers = writes(server).await;
     let refused = answers.iter().filter(|(labels, _)| labels.contains("code=\"429\"")).map(|(_, count)| count);
@@ -151,26 +158,70 @@ async fn writes(server: &Server) -> BTreeMap<String, f64> {
         .collect()
 }
 
-/// Rolling updates, with the figures of Kubernetes' objectives.
-async fn update(server: &Server, names: &[String]) {
-    let (mut writes, mut starts, began) = (Vec::new(), Vec::new(), Instant::now());
-    tokio::select! {
+/// The startup times of pods.
+#[derive(Default)]
+struct Starts {
+    created_to_bound: Vec<Duration>,
+    bound_to_running: Vec<Duration>,
+    created_to_running: Vec<Duration>,
+}
+
+/// Rolling updates, with the figures of Kubernetes' objectives and the delay for another tenant.
+async fn update(server: &Server, names: &[String], flags: &Flags) {
+    let mut tenant = Namespace::default();
+    tenant.meta_mut().name = OTHER_TENANT.into();
+    server.client.create(&tenant).await.unwrap();
+    tests::until::<ServiceAccount>(&server.client, OTHER_TENANT, "default", |account| account.is_some()).await;
+
+    let (mut writes, mut starts, mut small) = (Vec::new(), Starts::default(), Vec::new());
+    let (took, used, began) = (OnceLock::<f64>::new(), server.cpu_seconds(), Instant::now());
+    let updates = async {
+        join_all(names.iter().map(|name| rolling_update(server, name))).await;
+        *took.get_or_init(|| began.elapsed().as_secs_f64())
+    };
+    let other_tenant = async {
+        // Light nodes run only the pods of the default namespace.
+        while !flags.light && took.get().is_none() {
+            small.push(time_small_deployment(server, &format!("small-{}", small.len())).await);
+            tokio::time::sleep(SMALL_INTERVAL).await;
+        }
+    };
+    let (seconds, ()) = tokio::select! {
         biased;
         never = time_starts(server, &mut starts) => match never {},
         never = time_writes(server, &mut writes) => match never {},
-        _ = join_all(names.iter().map(|name| rolling_update(server, name))) => {}
-    }
-    let p99 = |times: &mut Vec<Duration>| {
-        times.sort_unstable();
-        times[times.len() * 99 / 100].as_secs_f64()
+        both = join(updates, other_tenant) => both,
     };
-    println!(
-        "a rolling update of {} pods: {:.0} s; p99 of a write {:.2} s, from a pod's creation until it runs {:.1} s",
-        starts.len(),
-        began.elapsed().as_secs_f64(),
-        p99(&mut writes),
-        p99(&mut starts)
-    );
+    let (pods, cpu_seconds) = (starts.created_to_running.len(), server.cpu_seconds() - used);
+    println!("a rolling update of {pods} pods: {seconds:.1} s, {cpu_seconds:.1} CPU-s");
+    report_times("a write", writes);
+    report_times("a pod, created to running", starts.created_to_running);
+    report_times("a pod, created to bound", starts.created_to_bound);
+    report_times("a pod, bound to running", starts.bound_to_running);
+    report_times("another tenant's one-pod Deployment, created to available", small);
+}
+
+fn report_times(what: &str, mut times: Vec<Duration>) {
+    times.sort_unstable();
+    let Some(longest) = times.last().map(Duration::as_secs_f64) else { return };
+    let [p50, p99] = [50, 99].map(|percent| times[times.len() * percent / 100].as_secs_f64());
+    println!("  {what}: p50 {p50:.2} s, p99 {p99:.2} s, longest of {} {longest:.2} s", times.len());
+}
+
+/// The time from the request that creates a one-pod Deployment until it is available.
+async fn time_small_deployment(server: &Server, name: &str) -> Duration {
+    let mut small = new_deployment(name);
+    small.meta_mut().namespace = OTHER_TENANT.into();
+    small.spec.get_or_insert_default().replicas = Some(1);
+    let began = Instant::now();
+    server.client.create(&small).await.unwrap();
+    tests::until::<Deployment>(&server.client, OTHER_TENANT, name, |small| {
+        small.and_then(|small| small.status.as_ref()).is_some_and(|status| status.available_replicas == 1)
+    })
+    .await;
+    let took = began.elapsed();
+    server.client.delete::<Deployment>(OTHER_TENANT, name, DeleteOptions::default()).await.unwrap();
+    took
 }
 
 async fn time_writes(server: &Server, times: &mut Vec<Duration>) -> Infallible {
@@ -183,21 +234,31 @@ async fn time_writes(server: &Server, times: &mut Vec<Duration>) -> Infallible {
 }
 
 /// From the first event of each updated pod to the first in which it runs.
-async fn time_starts(server: &Server, times: &mut Vec<Duration>) -> Infallible {
+async fn time_starts(server: &Server, starts: &mut Starts) -> Infallible {
     let selection = Some(Selection { labels: "version=2".into(), ..Selection::default() });
     // Without a list, which would take seconds.
     let from_revision = server.client.list::<Deployment>("default", Selection::default()).await.unwrap().1;
     let target = Some(api_client::target::<Pod>("default", ""));
     let sets = vec![WatchSet { target, selection, from_revision, ..WatchSet::default() }];
     let mut changes = server.client.watch(WatchRequest { sets }).await.unwrap();
-    let mut created = HashMap::new();
+    // When each pod was created and bound; `None` once it runs.
+    let mut starting = HashMap::<String, Option<(Instant, Option<Instant>)>>::new();
     loop {
         let response = changes.next().await.expect("the watch does not end").unwrap();
         for object in response.events.into_iter().filter_map(|event| event.object) {
             let pod: Pod = object.decode_as().unwrap();
-            let since = created.entry(pod.meta().uid.clone()).or_insert_with(|| Some(Instant::now()));
+            let now = Instant::now();
+            let seen = starting.entry(pod.meta().uid.clone()).or_insert(Some((now, None)));
+            let Some((created, bound)) = seen else { continue };
+            if model::pod::spec(&pod).node_name.is_empty() {
+                continue;
+            }
+            let bound = *bound.get_or_insert(now);
             if pod.status.is_some_and(|status| status.phase == "Running") {
-                times.extend(since.take().map(|since| since.elapsed()));
+                starts.created_to_bound.push(bound - *created);
+                starts.bound_to_running.push(now - bound);
+                starts.created_to_running.push(now - *created);
+                *seen = None;
             }
         }
     }

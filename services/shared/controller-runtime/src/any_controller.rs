@@ -12,6 +12,7 @@ use crate::{Action, Controller, Key, Watches};
 /// The object-safe form of [`Controller`].
 pub(crate) trait AnyController: Send + Sync {
     fn name(&self) -> &'static str;
+    fn is_paced(&self) -> bool;
     fn watches(&self, watches: Watches) -> Watches;
     fn watches_of(&self, watches: Watches, resource: &Resource) -> Watches;
     fn tenant(&self, caches: &Reflector, key: &Key) -> String;
@@ -31,6 +32,10 @@ impl<S: Any + Debug + Send> AnySnapshot for S {}
 impl<C: Controller> AnyController for C {
     fn name(&self) -> &'static str {
         C::NAME
+    }
+
+    fn is_paced(&self) -> bool {
+        C::IS_PACED
     }
 
     fn watches(&self, watches: Watches) -> Watches {

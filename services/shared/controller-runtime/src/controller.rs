@@ -51,6 +51,9 @@ pub trait Controller: Send + Sync + 'static {
     /// "replicationcontroller": in logs and for Explain.
     const NAME: &'static str;
 
+    /// Whether plans that create or delete many pods wait for the scheduler and the nodes. If so, pods are watched.
+    const IS_PACED: bool = false;
+
     /// Has no effect.
     #[deprecated(note = "controllers are paused while the caches are lagging behind the controllers' writes")]
     const GIVES_OUT: bool = false;

@@ -16,10 +16,11 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use crate::{
-    Action,
+    Action, Key,
     action::{Deletion, OutcomeEvent},
     event_message::{Placeholders, fill},
     lane::{self, SHARED_REQUESTS},
+    pacing::{Milestone, PacedPlan, Slot},
 };
 
 /// The lanes of one plan that run concurrently.
@@ -70,6 +71,11 @@ impl Executor {
     /// Executes all actions concurrently. Creations use a slow start: if the first one is refused, for example because
     /// of a quota, the others of its resource and namespace are not attempted.
     pub async fn execute(&self, actions: Vec<Action>) -> Outcome {
+        self.execute_paced(actions, None).await
+    }
+
+    pub(crate) async fn execute_paced(&self, actions: Vec<Action>, paced: Option<PacedPlan>) -> Outcome {
+        let paced = paced.as_ref();
         let mut outcome = Outcome::default();
         let mut writes = Vec::new();
         for action in actions {
@@ -81,19 +87,20 @@ impl Executor {
                 _ => writes.push(action),
             }
         }
-        let lanes = stream::iter(lane::split(writes)).map(|lane| lane.run(&self.requests, |action| self.act(action)));
+        let lanes = stream::iter(lane::split(writes))
+            .map(|lane| lane.run(&self.requests, paced, |action, slot| self.act(action, slot)));
         let results: Vec<_> = lanes.buffer_unordered(LANES_MAX).collect().await;
         results.into_iter().flatten().for_each(|done| outcome.add(done));
         outcome
     }
 
     /// Executes one write. Returns its group, resource and revision.
-    async fn act(&self, action: Action) -> Result<Option<(String, String, u64)>, Error> {
+    async fn act(&self, action: Action, slot: Option<Slot>) -> Result<Option<(String, String, u64)>, Error> {
         if self.shutdown.is_triggered() {
             return Err(Error::from_status(failure(503, "ServiceUnavailable", "this controller is stopping")));
         }
         let text = tracing::enabled!(tracing::Level::DEBUG).then(|| action.to_string());
-        let done = self.send(action).await;
+        let done = self.send(action, slot).await;
         if let Some(action) = text {
             match &done {
                 Ok(_) => debug!(%action, "done"),
@@ -103,12 +110,15 @@ impl Executor {
         done
     }
 
-    async fn send(&self, action: Action) -> Result<Option<(String, String, u64)>, Error> {
+    async fn send(&self, action: Action, slot: Option<Slot>) -> Result<Option<(String, String, u64)>, Error> {
         let (target, object) = match action {
             Action::Create(write) => {
                 let answer = self.client.create_object(write.target.clone(), write.object).await;
                 let stored = answer.as_ref().ok().and_then(|object| Partial::of(object).ok());
                 let name = stored.as_ref().map_or(&write.target.name, |stored| &stored.metadata.name);
+                if let Some(slot) = slot.filter(|_| answer.is_ok()) {
+                    slot.hold(Key::new(&write.target.namespace, name), Milestone::Started);
+                }
                 self.record(write.telling, name, &write.remark, answer.as_ref().err());
                 let revision = stored.map_or(0, |stored| objects::meta::revision(&stored.metadata));
                 return answer.and(Ok(Some((write.target.group, write.target.resource, revision))));
@@ -128,6 +138,10 @@ impl Executor {
             }
             Action::Delete(mut deletion) => {
                 let (event, name) = (deletion.telling.take(), deletion.target.name.clone());
+                if let Some(slot) = slot {
+                    // Before the request, which may remove the pod immediately.
+                    slot.hold(Key::new(&deletion.target.namespace, &name), Milestone::Terminated);
+                }
                 let answer = self.delete(deletion).await;
                 self.record(event, &name, "", answer.as_ref().err());
                 return answer;

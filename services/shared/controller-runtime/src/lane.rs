@@ -11,7 +11,10 @@ use api_client::Error;
 use futures::{StreamExt, future::join_all, stream};
 use tokio::{sync::Semaphore, time::Instant};
 
-use crate::Action;
+use crate::{
+    Action,
+    pacing::{PacedPlan, Slot},
+};
 
 /// Backpressure: the concurrent requests that all lanes share, so that controllers do not slow down other clients.
 pub(crate) const SHARED_REQUESTS: usize = 64;
@@ -45,10 +48,16 @@ impl Lane {
     pub(crate) async fn run<T, F: Future<Output = Result<T, Error>>>(
         self,
         shared: &Semaphore,
-        send: impl Fn(Action) -> F,
+        paced: Option<&PacedPlan>,
+        send: impl Fn(Action, Option<Slot>) -> F,
     ) -> Vec<Result<T, Error>> {
         let (reserved, is_stalled, send) = (&Semaphore::new(1), &AtomicBool::new(false), &send);
         let attempt = |action: Action| async move {
+            // Before the permit, which other plans can use meanwhile.
+            let slot = match paced {
+                Some(paced) if !is_stalled.load(Ordering::Relaxed) => Box::pin(paced.slot_for(&action)).await,
+                _ => None,
+            };
             let _permit = tokio::select! {
                 biased;
                 permit = reserved.acquire() => permit,
@@ -59,7 +68,7 @@ impl Lane {
             }
             let began = Instant::now();
             // Boxed, so that actions that wait for a permit stay small.
-            let result = Box::pin(send(action)).await;
+            let result = Box::pin(send(action, slot)).await;
             if result.as_ref().is_err_and(Error::is_transient) && began.elapsed() >= SLOW_FAILURE {
                 is_stalled.store(true, Ordering::Relaxed);
             }
@@ -104,14 +113,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn hanging_lane_delays_no_other_and_ends_at_its_first_timeout() {
         let (shared, began) = (Semaphore::new(8), Instant::now());
-        let hanging = deletions(200).run(&shared, |_| async {
+        let hanging = deletions(200).run(&shared, None, |_, _| async {
             tokio::time::sleep(Duration::from_secs(10)).await;
             Err::<(), _>(Error::from_status(failure(500, "InternalError", "failed calling webhook")))
         });
         let other = async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             assert_eq!(shared.available_permits(), 0);
-            (deletions(200).run(&shared, |_| async { Ok(()) }).await.len(), began.elapsed().as_secs())
+            (deletions(200).run(&shared, None, |_, _| async { Ok(()) }).await.len(), began.elapsed().as_secs())
         };
         let (failed, other) = tokio::join!(hanging, other);
         assert_eq!(other, (200, 1));

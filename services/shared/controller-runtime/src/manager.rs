@@ -12,12 +12,14 @@ use process_runtime::{
     shutdown::{Shutdown, Tasks},
 };
 use proto::schema::Resource;
+use tokio::sync::Notify;
 
 use crate::{
     Controller, Executor, Key, Queue,
     any_controller::AnyController,
     controller::{Explanation, Watches},
     metrics,
+    pacing::Pacer,
     reconciler::Reconciler,
     worker,
 };
@@ -76,7 +78,7 @@ impl Manager {
     }
 
     fn register(mut self, controller: Arc<dyn AnyController>, client: Option<Client>) -> Self {
-        let queue = Queue::named(controller.name());
+        let queue = Queue::<Key>::named(controller.name(), |key| key.namespace.as_str());
         let mut watches = controller.watches(Watches::new(self.builder, queue.clone()));
         self.controllers.push(Registration { controller, queue, client, needed: watches.take_needed() });
         self.builder = watches.builder;
@@ -107,7 +109,11 @@ impl Manager {
 
     /// Starts the reflector without workers, for tests: only [`Running::reconcile_next`] reconciles keys.
     pub fn start_paused(self, component: &str, tasks: &Tasks, shutdown: Shutdown) -> Running {
-        let Self { client, clock, builder, controllers, resources } = self;
+        let Self { client, clock, mut builder, controllers, resources } = self;
+        let pacer = Arc::new(Pacer::default());
+        if controllers.iter().any(|entry| entry.controller.is_paced()) {
+            builder = pacer.clone().watch_pods(builder);
+        }
         let recorder = |client: &Client| Recorder::start(client.clone(), component, "", tasks, shutdown.clone());
         let shared = Executor::new(client.clone(), recorder(&client), shutdown.clone());
         let caches = all_watches(builder, &controllers, resources.values()).start(tasks, shutdown.clone());
@@ -124,7 +130,8 @@ impl Manager {
                 clock.clone(),
                 shutdown.clone(),
             );
-            reconcilers.push((controller.name(), Arc::new(reconciler.needing(needed.clone()))));
+            let reconciler = reconciler.needing(needed.clone()).paced_by(controller.is_paced().then(|| pacer.clone()));
+            reconcilers.push((controller.name(), Arc::new(reconciler)));
         }
         Running { client, caches, controllers, reconcilers, followed: Mutex::new(resources) }
     }
@@ -204,7 +211,7 @@ impl Running {
         self.caches.synced().await;
         for (name, reconciler) in &self.reconcilers {
             if let Some(key) = reconciler.queue.try_get() {
-                reconciler.process(&key).await;
+                reconciler.process(&key, &Notify::new()).await;
                 reconciler.queue.done(&key);
                 return Some(*name);
             }

@@ -18,6 +18,7 @@ use process_runtime::{
     clock::{self, Clock},
     shutdown::Shutdown,
 };
+use tokio::sync::Notify;
 use tracing::{Instrument, Span, debug, error_span, warn};
 
 use crate::{
@@ -25,6 +26,7 @@ use crate::{
     any_controller::{AnyController, Planned},
     controller::Explanation,
     own_writes::OwnWrites,
+    pacing::Pacer,
 };
 
 /// One controller with its work queue.
@@ -40,6 +42,7 @@ pub(crate) struct Reconciler {
     own_writes: OwnWrites,
     /// The controller is paused while one of these resources cannot be read.
     needed: BTreeSet<(String, String)>,
+    pacer: Option<Arc<Pacer>>,
 }
 
 impl Reconciler {
@@ -53,11 +56,26 @@ impl Reconciler {
         shutdown: Shutdown,
     ) -> Self {
         let (failures, own_writes) = (Mutex::default(), OwnWrites::new(client, caches.clone()));
-        Self { controller, queue, caches, executor, clock, shutdown, failures, own_writes, needed: BTreeSet::new() }
+        Self {
+            controller,
+            queue,
+            caches,
+            executor,
+            clock,
+            shutdown,
+            failures,
+            own_writes,
+            needed: BTreeSet::new(),
+            pacer: None,
+        }
     }
 
     pub(crate) fn needing(self, needed: BTreeSet<(String, String)>) -> Self {
         Self { needed, ..self }
+    }
+
+    pub(crate) fn paced_by(self, pacer: Option<Arc<Pacer>>) -> Self {
+        Self { pacer, ..self }
     }
 
     /// Waits until the controller's caches are complete and up to date. Returns false at shutdown.
@@ -82,17 +100,17 @@ impl Reconciler {
         Ok(self.controller.plan(&self.caches, guard, key, now))
     }
 
-    /// Reconciles a key that was taken from the queue, and returns its cooldown.
-    pub(crate) async fn process(&self, key: &Key) -> Duration {
+    /// Reconciles a key that was taken from the queue, and returns its cooldown. Notifies `pacing` if its plan is paced.
+    pub(crate) async fn process(&self, key: &Key, pacing: &Notify) -> Duration {
         let (name, mut cooldown) = (self.controller.name(), Duration::ZERO);
-        let reconcile = self.reconcile(key, &mut cooldown).instrument(span(name, key));
+        let reconcile = self.reconcile(key, pacing, &mut cooldown).instrument(span(name, key));
         if let Err(panic) = panics::contain_async(name, key, reconcile).await {
             self.panicked(key, &panic);
         }
         cooldown
     }
 
-    async fn reconcile(&self, key: &Key, cooldown: &mut Duration) {
+    async fn reconcile(&self, key: &Key, pacing: &Notify, cooldown: &mut Duration) {
         if !self.wait_until_visible(key).await {
             debug!("the caches are lagging behind this controller's writes; waiting");
             return self.queue.add(key.clone());
@@ -108,7 +126,11 @@ impl Reconciler {
             return self.succeeded(key);
         };
         let collection = self.own_writes.watched_collection(&actions);
-        let outcome = self.executor.execute(actions).await;
+        let paced = self.pacer.as_ref().and_then(|pacer| pacer.pace(&actions));
+        if paced.is_some() {
+            pacing.notify_one();
+        }
+        let outcome = self.executor.execute_paced(actions, paced).await;
         if let Some(collection) = collection {
             self.own_writes.record(key, collection, &outcome);
         }

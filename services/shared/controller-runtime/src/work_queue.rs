@@ -1,7 +1,7 @@
 //! Work queue: [`Queue`] hands out each key to one worker at a time, and retries failed keys with backoff.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, HashMap},
     hash::Hash,
     sync::{Arc, Weak},
     time::Duration,
@@ -11,7 +11,10 @@ use api_client::Backoff;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
-use crate::metrics::{QueueMetrics, Unfinished};
+use crate::{
+    metrics::{QueueMetrics, Unfinished},
+    round_robin::RoundRobin,
+};
 
 const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -38,7 +41,7 @@ struct Shared<K> {
 }
 
 struct State<K> {
-    ready: VecDeque<K>,
+    ready: RoundRobin<K>,
     /// In `ready`, or to be put there once its work is done; since when.
     wanted: HashMap<K, Instant>,
     /// Since when a worker has each.
@@ -64,12 +67,17 @@ impl<K: Clone + Eq + Hash> Queue<K> {
 
     /// A queue that retries failed keys with exponential backoff from `shortest` to `longest`.
     pub fn with_retries(shortest: Duration, longest: Duration) -> Self {
-        Self::with_metrics(shortest, longest, None)
+        Self::with_metrics(shortest, longest, None, |_| "")
     }
 
-    fn with_metrics(retry_min: Duration, retry_max: Duration, metrics: Option<QueueMetrics>) -> Self {
+    fn with_metrics(
+        retry_min: Duration,
+        retry_max: Duration,
+        metrics: Option<QueueMetrics>,
+        flow_of: fn(&K) -> &str,
+    ) -> Self {
         let state = State {
-            ready: VecDeque::new(),
+            ready: RoundRobin::new(flow_of),
             wanted: HashMap::new(),
             working: HashMap::new(),
             delayed: BTreeMap::new(),
@@ -182,7 +190,7 @@ impl<K: Clone + Eq + Hash> Queue<K> {
     pub fn close(&self) {
         let mut state = self.0.state.lock();
         state.is_closed = true;
-        let left = std::mem::take(&mut state.ready).len();
+        let left = std::iter::from_fn(|| state.ready.pop_front()).count();
         drop(state);
         if let Some(metrics) = &self.0.metrics {
             metrics.depth.sub(left as i64);
@@ -261,9 +269,9 @@ impl<K: Clone + Eq + Hash> State<K> {
 }
 
 impl<K: Clone + Eq + Hash + Send + 'static> Queue<K> {
-    /// A queue with metrics under a name.
-    pub(crate) fn named(name: &'static str) -> Self {
-        let queue = Self::with_metrics(RETRY_MIN, RETRY_MAX, Some(QueueMetrics::of(name)));
+    /// A queue with metrics under a name. Keys of different flows take turns.
+    pub(crate) fn named(name: &'static str, flow_of: fn(&K) -> &str) -> Self {
+        let queue = Self::with_metrics(RETRY_MIN, RETRY_MAX, Some(QueueMetrics::of(name)), flow_of);
         let shared: Weak<Shared<K>> = Arc::downgrade(&queue.0);
         QueueMetrics::follow(shared);
         queue
@@ -283,7 +291,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_queue_with_a_name_measures_its_work() {
-        let queue = Queue::named("test");
+        let queue = Queue::named("test", |_| "");
         queue.add("a");
         queue.add("b");
         let line = |name: &str| {

@@ -1,22 +1,29 @@
 //! The workers of one controller. A worker that a key holds up is replaced, and stays with that key's tenant.
+//! A paced plan continues in its own task.
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use process_runtime::shutdown::Tasks;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::{sleep, timeout},
+};
 
 use crate::{Key, reconciler::Reconciler, slow_tenants::SlowTenants};
 
 /// The workers that all tenants share.
 const WORKERS: usize = 8;
+/// Paced plans that run without a worker. Further ones keep their workers until one of these ends.
+const PACED_MAX: usize = 64;
 /// A worker is replaced once it has spent this long on one key.
 const SLOW: Duration = Duration::from_millis(500);
 /// A shorter cooldown would add latency and batch few changes.
 const COOLDOWN_MIN: Duration = Duration::from_millis(20);
 
 pub(crate) fn start(name: &'static str, reconciler: Arc<Reconciler>, tasks: &Tasks) {
-    let workers = Arc::new(Workers { name, reconciler, tasks: tasks.clone(), slow: Mutex::default() });
+    let paced = Arc::new(Semaphore::new(PACED_MAX));
+    let workers = Arc::new(Workers { name, reconciler, tasks: tasks.clone(), slow: Mutex::default(), paced });
     (0..WORKERS).for_each(|_| workers.spawn());
 }
 
@@ -25,6 +32,7 @@ struct Workers {
     reconciler: Arc<Reconciler>,
     tasks: Tasks,
     slow: Mutex<SlowTenants>,
+    paced: Arc<Semaphore>,
 }
 
 impl Workers {
@@ -71,16 +79,35 @@ impl Workers {
         self.slow.lock().defer(&tenant, key)
     }
 
+    /// Returns when the key is reconciled, or its plan has moved to its own task.
     async fn process(&self, key: &Key) {
-        let cooldown = self.reconciler.process(key).await;
-        if cooldown < COOLDOWN_MIN {
-            return self.reconciler.queue.done(key);
-        }
-        // The queue holds the key back until it is done, while this worker continues with other keys.
-        let (queue, key) = (self.reconciler.queue.clone(), key.clone());
-        tokio::spawn(async move {
-            sleep(cooldown).await;
-            queue.done(&key);
+        let pacing = Arc::new(Notify::new());
+        let mut reconciling = Box::pin(reconcile(self.reconciler.clone(), key.clone(), pacing.clone()));
+        let may_detach = async {
+            pacing.notified().await;
+            self.paced.clone().acquire_owned().await
+        };
+        let permit = tokio::select! {
+            biased;
+            () = &mut reconciling => return,
+            permit = may_detach => permit,
+        };
+        self.tasks.spawn(self.name, async move {
+            reconciling.await;
+            drop(permit);
         });
     }
+}
+
+async fn reconcile(reconciler: Arc<Reconciler>, key: Key, pacing: Arc<Notify>) {
+    let cooldown = reconciler.process(&key, &pacing).await;
+    if cooldown < COOLDOWN_MIN {
+        return reconciler.queue.done(&key);
+    }
+    // The queue holds the key back until it is done, while the worker continues with other keys.
+    let queue = reconciler.queue.clone();
+    tokio::spawn(async move {
+        sleep(cooldown).await;
+        queue.done(&key);
+    });
 }

@@ -3,3 +3,4 @@
 
 mod controller;
 mod leader_election;
+mod pacing;

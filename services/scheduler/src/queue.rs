@@ -4,6 +4,7 @@
 //! failed attempt lengthens its backoff. The caller passes in the time.
 
 mod early;
+mod rounds;
 
 use std::{
     cmp::Reverse,
@@ -40,8 +41,8 @@ impl Backoff {
     }
 }
 
-/// Position among active pods: highest priority first, then the pod that was added first.
-type Position = (Reverse<i32>, u64);
+/// Position among active pods: highest priority first, then the earliest round, then the pod that was added first.
+type Position = (Reverse<i32>, u64, u64);
 
 /// Unschedulable pods that a change helps alike: those of one template and profile, by their addresses. A pod with claims of
 /// its own is alone.
@@ -69,6 +70,13 @@ struct Entry {
     was_early: bool,
     /// In the order in which pods were added.
     sequence: u64,
+    round: u64,
+}
+
+impl Entry {
+    fn position(&self) -> Position {
+        (Reverse(self.pod.priority), self.round, self.sequence)
+    }
 }
 
 /// Pods to schedule, each at most once.
@@ -81,6 +89,7 @@ pub struct Queue {
     unschedulable: BTreeSet<(Instant, PodKey)>,
     groups: HashMap<Group, BTreeSet<PodKey>>,
     early: early::EarlyRetries,
+    rounds: rounds::Rounds,
     last_sequence: u64,
 }
 
@@ -106,8 +115,9 @@ impl Queue {
             return;
         }
         self.last_sequence += 1;
-        let key = pod.key.clone();
-        let entry = Entry { pod, state: State::InFlight, failures: 0, was_early: false, sequence: self.last_sequence };
+        let (key, round) = (pod.key.clone(), self.rounds.assign(&pod));
+        let entry =
+            Entry { pod, state: State::InFlight, failures: 0, was_early: false, sequence: self.last_sequence, round };
         self.entries.insert(key.clone(), entry);
         self.activate(&key);
     }
@@ -120,7 +130,8 @@ impl Queue {
 
     /// Takes the next active pod, which is in flight from then on.
     pub fn pop(&mut self) -> Option<PodRequirements> {
-        let (_, key) = self.active.pop_first()?;
+        let ((_, round, _), key) = self.active.pop_first()?;
+        self.rounds.advance(round, !self.active.is_empty());
         let entry = self.entries.get_mut(&key).expect("an active pod has an entry");
         (entry.state, entry.was_early) = (State::InFlight, false);
         Some(entry.pod.clone())
@@ -186,7 +197,7 @@ impl Queue {
         let Some(entry) = self.entries.get(key) else { return };
         let State::Unschedulable(since, group) = &entry.state else { return };
         let until = *since + self.times.after(entry.failures);
-        let (group, position) = (group.clone(), (Reverse(entry.pod.priority), entry.sequence));
+        let (group, position) = (group.clone(), entry.position());
         let is_early = retry == Retry::AfterBackoff && !entry.was_early;
         match retry {
             Retry::No => {}
@@ -243,7 +254,7 @@ impl Queue {
     fn activate(&mut self, key: &PodKey) {
         self.leave_state(key);
         let entry = self.entries.get_mut(key).expect("a pod that becomes active has an entry");
-        let position = (Reverse(entry.pod.priority), entry.sequence);
+        let position = entry.position();
         entry.state = State::Active(position);
         self.active.insert(position, key.clone());
     }

@@ -52,6 +52,7 @@ pub struct DaemonSets {
 impl Controller for DaemonSets {
     type Snapshot = Snapshot;
     const NAME: &'static str = "daemonset";
+    const IS_PACED: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         let watches = adoption::watch::<DaemonSet, Pod>(revisions::watch::<DaemonSet>(watches.each::<DaemonSet>()))

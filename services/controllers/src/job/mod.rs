@@ -51,6 +51,7 @@ pub struct Jobs {
 impl Controller for Jobs {
     type Snapshot = Snapshot;
     const NAME: &'static str = "job";
+    const IS_PACED: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         adoption::watch::<Job, Pod>(watches.each::<Job>())

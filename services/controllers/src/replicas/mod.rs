@@ -37,6 +37,7 @@ impl<O> Default for Replicas<O> {
 impl<O: ReplicaOwner> Controller for Replicas<O> {
     type Snapshot = Snapshot<O>;
     const NAME: &'static str = O::CONTROLLER;
+    const IS_PACED: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         let watches =

@@ -41,6 +41,7 @@ pub struct StatefulSets;
 impl Controller for StatefulSets {
     type Snapshot = Snapshot;
     const NAME: &'static str = "statefulset";
+    const IS_PACED: bool = true;
 
     fn watches(&self, watches: Watches) -> Watches {
         let watches = revisions::watch::<StatefulSet>(watches.each::<StatefulSet>())

@@ -409,14 +409,16 @@ impl Flags {
             options.machine_version_max = version;
         }
         let timing = &mut options.timing;
-        if let Some(heartbeat) = self.heartbeat_interval {
-            timing.heartbeat = Duration::from_millis(heartbeat);
-        }
         if let Some(election) = self.election_timeout {
             // A member campaigns after `election_max` plus a time between `election_min` and `election_max`: as in
             // etcd, after one to two election timeouts.
             timing.election_max = Duration::from_millis(election);
             timing.election_min = timing.election_max / 2;
+            // A short timeout shortens the default interval.
+            timing.heartbeat = timing.heartbeat.min(Duration::from_millis((election / 5).max(60)));
+        }
+        if let Some(heartbeat) = self.heartbeat_interval {
+            timing.heartbeat = Duration::from_millis(heartbeat);
         }
         ensure!(
             3 * timing.heartbeat <= timing.election_max,

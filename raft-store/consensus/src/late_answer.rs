@@ -10,11 +10,10 @@ use tokio::time::timeout;
 
 use super::threads::{block_in_place, is_single_threaded};
 
-/// For how many heartbeat intervals a late answer is waited for. The next heartbeat waits too; by default a follower campaigns
-/// after eight or more.
-const LATE_INTERVALS: u32 = 4;
+/// For how many heartbeat intervals a late answer is waited for at most.
+pub const LATE_INTERVALS: u32 = 4;
 
-/// How long a late answer to a heartbeat or an append is waited for. openraft's limit for these is the heartbeat interval.
+/// How long a late answer to the first append of a stream is waited for. openraft's limit is the heartbeat interval.
 pub fn grace_period(option: &RPCOption) -> Duration {
     option.hard_ttl() * LATE_INTERVALS
 }
@@ -24,12 +23,13 @@ pub fn grace_period(option: &RPCOption) -> Duration {
 pub async fn heartbeat<T: Send + 'static>(
     request: impl Future<Output = T> + Send + 'static,
     option: &RPCOption,
+    grace: Duration,
 ) -> Result<T, Duration> {
-    let (on_time, late) = (option.soft_ttl(), grace_period(option));
+    let on_time = option.soft_ttl();
     let mut request = Box::pin(request);
     match timeout(on_time, &mut request).await {
         Ok(answer) => Ok(answer),
-        Err(_) => wait(request, late).await.ok_or(on_time + late),
+        Err(_) => wait(request, grace).await.ok_or(on_time + grace),
     }
 }
 

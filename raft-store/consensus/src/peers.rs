@@ -57,8 +57,9 @@ struct Inner {
     id: u64,
     tls: Option<ClientTls>,
     traffic: Traffic,
-    /// Of connecting. A dead peer is detected after twice this, even if the kernel still considers the connection open.
+    /// Of connecting. A request to a dead peer fails within twice this, even if the kernel still considers the connection open.
     timeout: Duration,
+    heartbeat_grace: Duration,
     connections: Mutex<BTreeMap<(u64, ConnectionKind), Connection>>,
     /// Whether each member answered last time, so that only changes are logged.
     answering: Mutex<BTreeMap<u64, bool>>,
@@ -100,6 +101,7 @@ impl Peers {
                 tls,
                 traffic,
                 timeout: timing.connection_timeout(),
+                heartbeat_grace: timing.heartbeat_grace(),
                 connections,
                 answering,
                 snapshot_transfers,
@@ -144,6 +146,10 @@ impl Peers {
 
     pub fn id(&self) -> u64 {
         self.inner.id
+    }
+
+    pub(crate) fn heartbeat_grace(&self) -> Duration {
+        self.inner.heartbeat_grace
     }
 
     pub fn route(&self, to: u64) -> Route {
@@ -208,7 +214,8 @@ fn connect(
         .connect_timeout(timeout)
         .http2_keep_alive_interval(timeout)
         .keep_alive_timeout(timeout)
-        .keep_alive_while_idle(true)
+        // The round-trip probes and the removal checks find broken idle connections.
+        .keep_alive_while_idle(false)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20);
     if !first.starts_with("https://") {

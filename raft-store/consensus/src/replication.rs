@@ -129,7 +129,7 @@ impl PeerNetwork {
             let answer = network.append_stream(input, &own_option).next().await;
             (answer, network.session)
         };
-        let (answer, session) = match late_answer::heartbeat(exchange, &option).await {
+        let (answer, session) = match late_answer::heartbeat(exchange, &option, self.peers.heartbeat_grace()).await {
             Ok(answered) => answered,
             Err(waited) => return Some(Err(self.timeout_error(RPCTypes::AppendEntries, waited))),
         };

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 
+use super::late_answer::LATE_INTERVALS;
+
 /// Timing of leader election and log retention. All members need the same election settings.
 ///
 /// A member campaigns after `election_max` without a heartbeat plus a random time between `election_min` and
@@ -25,7 +27,7 @@ pub struct Timing {
 impl Default for Timing {
     fn default() -> Timing {
         Timing {
-            heartbeat: Duration::from_millis(60),
+            heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(180),
             election_max: Duration::from_millis(320),
             snapshot_entries: 20_000,
@@ -41,6 +43,12 @@ impl Timing {
         let usual = Timing::default();
         let scaled = |time: Duration| time * election_max.as_millis() as u32 / usual.election_max.as_millis() as u32;
         Timing { heartbeat: scaled(usual.heartbeat), election_min: scaled(usual.election_min), election_max, ..usual }
+    }
+
+    /// How long a late answer to a heartbeat is waited for. The next heartbeat waits too, and must arrive before the follower
+    /// campaigns.
+    pub(crate) fn heartbeat_grace(&self) -> Duration {
+        (LATE_INTERVALS * self.heartbeat).min(self.election_max * 3 / 4)
     }
 
     /// How long another member may take to accept a connection, or to answer a ping. Members that need a long election timeout
@@ -82,12 +90,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_unanswered_heartbeat_leaves_time_for_the_next_one() {
+        let timing = Timing::default();
+        assert!(2 * timing.heartbeat + timing.heartbeat_grace() < timing.election_max + timing.election_min);
+    }
+
+    #[test]
     fn heartbeats_connections_and_reads_follow_the_election_timeout() {
         let millis = |election_ms| {
             let timing = Timing::with_election_timeout(Duration::from_millis(election_ms));
             [timing.heartbeat, timing.election_min, timing.connection_timeout(), timing.read_timeout()]
                 .map(|time| time.as_millis())
         };
-        assert_eq!([millis(320), millis(3200)], [[60, 180, 1000, 2000], [600, 1800, 9600, 6400]]);
+        assert_eq!([millis(320), millis(3200)], [[100, 180, 1000, 2000], [1000, 1800, 9600, 6400]]);
     }
 }

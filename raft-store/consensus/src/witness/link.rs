@@ -1,6 +1,6 @@
 //! Translates openraft's requests for a witness. Entries and snapshots end here.
 
-use std::{future::Future, sync::Arc};
+use std::{future::Future, sync::Arc, time::Duration};
 
 use openraft::{
     alias::{LogIdOf, VoteOf},
@@ -23,6 +23,7 @@ pub struct WitnessLink {
     pub client: Arc<dyn PeerClient>,
     pub to: u64,
     pub peer: Peer,
+    pub heartbeat_grace: Duration,
     /// None for heartbeats, whose answers commit nothing.
     pub holdback: Option<Holdback>,
 }
@@ -39,7 +40,7 @@ impl WitnessLink {
         let seen = match (&mut self.holdback, end) {
             (None, _) => {
                 let call = self.call(message(Kind::Confirm, &vote, None));
-                confirmed(vote, late_answer::heartbeat(call, option).await.ok())?
+                confirmed(vote, late_answer::heartbeat(call, option, self.heartbeat_grace).await.ok())?
             }
             (Some(_), None) => self.confirm(vote, None).await?,
             (Some(holdback), Some(end)) => match holdback.release(vote.leader_id().term, end.index()).await {

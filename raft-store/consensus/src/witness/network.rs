@@ -41,7 +41,8 @@ pub enum Link<L> {
 
 impl<N> WithWitness<N> {
     fn link<L>(&self, to: u64, peer: &Peer, holdback: Option<Holdback>) -> Link<L> {
-        Link::Witness(Box::new(WitnessLink { client: self.client.clone(), to, peer: peer.clone(), holdback }))
+        let (client, heartbeat_grace) = (self.client.clone(), self.timing.heartbeat_grace());
+        Link::Witness(Box::new(WitnessLink { client, to, peer: peer.clone(), heartbeat_grace, holdback }))
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{TypeConfig, apply::StateMachine};
 
-/// How often the time since the last contact is checked.
+/// How often the time since the last contact is checked while there is no leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// When the leader last contacted this member.
@@ -63,8 +63,8 @@ pub type StopReason = Option<String>;
 /// Publishes the leader until consensus stops. A leader without contact for `timeout_after`, or without a quorum, does
 /// not count.
 ///
-/// openraft publishes metrics with each entry. This task wakes only when the leader changes or makes contact, and at
-/// intervals. For a single member, all timers are stopped, so that an idle store uses no CPU.
+/// openraft publishes metrics with each entry. This task wakes only when the leader changes, and when its last contact
+/// would expire. For a single member, all timers are stopped, so that an idle store uses no CPU.
 pub async fn track(
     raft: Raft<TypeConfig, StateMachine>,
     leader_contact: LeaderContact,
@@ -74,16 +74,16 @@ pub async fn track(
     let (mut changes, metrics) = (raft.server_metrics(), raft.metrics());
     let mut named = None;
     let mut since = Instant::now();
-    let mut alone = None;
+    let (mut alone, mut pause) = (None, CHECK_INTERVAL);
     loop {
         let is_over = match alone {
             Some(_) => changes.changed().await.is_err(),
-            None => matches!(timeout(CHECK_INTERVAL, changes.changed()).await, Ok(Err(_))),
+            None => matches!(timeout(pause, changes.changed()).await, Ok(Err(_))),
         };
         // These are published before `metrics`, which may therefore lack the change that woke this task.
         let announced = {
             let server = changes.borrow_watched();
-            (server.state, server.vote, *server.membership_config.log_id())
+            (server.state, server.vote, server.current_leader, *server.membership_config.log_id())
         };
         if is_over || metrics.borrow_watched().running_state.is_err() {
             status.leader.send_replace(None);
@@ -104,7 +104,7 @@ pub async fn track(
                 raft.runtime_config().tick(!is_single_member);
             }
             let membership_id = *now.membership_config.log_id();
-            let is_current = announced == (now.state, now.vote, membership_id);
+            let is_current = announced == (now.state, now.vote, now.current_leader, membership_id);
             alone = (is_single_member && is_current && now.state.is_leader())
                 .then(|| (now.current_term, membership_id.map_or(0, |id| id.index())));
             let learns = members.get_node(&now.id).is_some_and(|own| !own.votes_once_ready)
@@ -117,7 +117,9 @@ pub async fn track(
             } else {
                 leader_contact.silence()
             };
-            named.filter(|_| leads_alone || silence.min(since.elapsed()) < timeout_after)
+            let left = timeout_after.saturating_sub(silence.min(since.elapsed()));
+            pause = if is_current && named.is_some() && !left.is_zero() { left } else { CHECK_INTERVAL };
+            named.filter(|_| leads_alone || !left.is_zero())
         };
         status.leader.send_if_modified(|known| std::mem::replace(known, found) != found);
         status.alone.send_if_modified(|known| std::mem::replace(known, alone) != alone);

@@ -209,10 +209,17 @@ pub async fn expire(lessor: Arc<Lessor>, raft_node: RaftNode, shutdown: Shutdown
             () = shutdown.triggered() => return,
             _ = interval.tick() => {}
         }
-        let while_alone = raft_node.while_alone();
+        let leader = raft_node.leader();
         let leading = raft_node.serving_term();
         lessor.start_term(leading);
         if leading.is_none() {
+            if leader != Some(raft_node.id()) {
+                tokio::select! {
+                    biased;
+                    () = shutdown.triggered() => return,
+                    () = raft_node.wait_leader_change(leader, Duration::MAX) => {}
+                }
+            }
             continue;
         }
         let expired_leases = lessor.expired_leases();
@@ -229,11 +236,11 @@ pub async fn expire(lessor: Arc<Lessor>, raft_node: RaftNode, shutdown: Shutdown
                 tracing::debug!(%error, "cannot revoke an expired lease");
             }
         }
-        // A leader with peers keeps checking, because it has to notice the loss of its quorum.
+        // The loss of the quorum also counts as a change of the leader.
         tokio::select! {
             biased;
             () = shutdown.triggered() => return,
-            () = while_alone => {}
+            () = raft_node.wait_leader_change(Some(raft_node.id()), Duration::MAX) => {}
             () = lessor.until_check_is_due() => {}
         }
     }

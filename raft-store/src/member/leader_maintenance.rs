@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use process_runtime::tick;
 use proto::forestay::raft::v1::{Command, Peer, Position, RaiseMachineVersion, SetQuota, command::Action};
 use tokio::time::Instant;
 use tonic::Status;
@@ -16,6 +17,9 @@ use crate::{
 
 /// How often maintenance runs.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The interval on a follower with nothing pending.
+const FOLLOWER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a leader with low disk space tries to transfer leadership.
 const DISK_TRANSFER_INTERVAL: Duration = Duration::from_secs(30);
@@ -40,8 +44,11 @@ pub(super) async fn run(member: Member) {
     let shutdown = member.until_shutdown();
     let (mut joint_membership, mut transferred_at) = (None, None);
     loop {
+        let is_follower = member.raft_node().leader().is_some_and(|leader| leader != member.member_id());
+        let interval =
+            if is_follower && !member.has_pending_maintenance() { FOLLOWER_INTERVAL } else { CHECK_INTERVAL };
         tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = tick::sleep(interval) => {}
             () = shutdown.triggered() => return,
         }
         let applied_state = member.raft_node().applied_state();

@@ -6,6 +6,7 @@ use proto::{
     etcdserverpb,
     forestay::raft::v1::{Command, Found, Joiner, Peer, Publish, change_members_request::Change, command::Action},
 };
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::{Bootstrap, Member, Options, failed};
@@ -29,6 +30,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How often a member checks whether it was removed.
 const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The interval while it has a leader. Leaders stop contacting the members that they have removed.
+const MEMBERSHIP_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// This member's attributes for the others.
 pub(super) fn own_attributes(options: &Options) -> Peer {
@@ -116,12 +120,17 @@ impl Member {
 
     /// Waits until the cluster has removed this member.
     pub async fn until_removed(&self) {
+        let (raft_node, mut recheck_at) = (self.raft_node(), Instant::now());
         loop {
-            self.raft_node().while_alone().await;
+            raft_node.while_alone().await;
             tokio::time::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
-            if self.raft_node().is_removed().await {
+            if raft_node.leader().is_some() && raft_node.is_member(self.member_id()) && Instant::now() < recheck_at {
+                continue;
+            }
+            if raft_node.is_removed().await {
                 return;
             }
+            recheck_at = Instant::now() + MEMBERSHIP_RECHECK_INTERVAL;
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proto::forestay::raft::v1::RelayRequest;
+use proto::forestay::raft::v1::{MembersRequest, RelayRequest};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
@@ -50,6 +50,27 @@ impl Member {
     /// The ids of the other members with data.
     pub fn other_members(&self) -> Vec<u64> {
         self.raft_node().other_members()
+    }
+
+    /// Whether this cluster answers at the peer URL of every other member with data. It uses the open connections, and has no
+    /// timeout.
+    pub async fn confirm_peers(&self) -> bool {
+        let Some(Relay { peers, .. }) = &self.inner.relay else { return false };
+        for (id, peer, _) in self.raft_node().members() {
+            if id == self.member_id() {
+                continue;
+            }
+            // A connection proves nothing about the URLs that it does not use.
+            if peer.peer_urls.len() != 1 || peers.moved_urls(id, &peer).is_some() {
+                return false;
+            }
+            let Ok(mut client) = peers.client(id, &peer, ConnectionKind::Relay) else { return false };
+            let answer = client.members(MembersRequest::default()).await;
+            if !answer.is_ok_and(|answer| answer.get_ref().cluster_id == self.cluster_id()) {
+                return false;
+            }
+        }
+        true
     }
 
     /// The questions of [`Member::ask`], from now on. An earlier receiver gets no more.

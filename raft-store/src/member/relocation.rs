@@ -13,6 +13,7 @@ use std::{
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use process_runtime::tick;
 use proto::forestay::raft::v1::{
     Joiner, LocateRequest, LocateResponse, Location, Peer, change_members_request::Change,
     discovery_client::DiscoveryClient,
@@ -121,7 +122,8 @@ impl Member {
             let mut must_search = has_moved || !hints.is_empty();
             if !must_search && read_at <= Instant::now() {
                 must_search = !matches!(timeout(ANSWER_TIMEOUT, self.raft_node().read_barrier()).await, Ok(Ok(())));
-                read_at = Instant::now() + READ_INTERVAL;
+                // At a tick, it shares its ReadIndex round with other periodic reads.
+                read_at = tick::deadline(READ_INTERVAL);
             }
             if must_search {
                 let answers = self.search(relocation, hints.into_iter().chain(suggested()).collect()).await;
@@ -139,7 +141,7 @@ impl Member {
                     () = relocation.own_urls_changed.notified() => {}
                 }
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tick::sleep(CHECK_INTERVAL).await;
         }
     }
 

@@ -38,6 +38,8 @@ use tracing::error;
 const REPLACED: &str = "replaced";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Short, because it delays the search for a successor.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(250);
 /// A master that is down must not delay a start or a status for long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Short, so that a client that knows several masters tries another one.
@@ -79,6 +81,10 @@ pub async fn find_successor(store: &Member, peering: &Peering) -> Option<Success
 pub async fn until_replaced(store: &Member, peering: &Peering) -> Successor {
     loop {
         process_runtime::tick::sleep(CHECK_INTERVAL).await;
+        // The search costs a TLS handshake with each member.
+        if matches!(tokio::time::timeout(CONFIRM_TIMEOUT, store.confirm_peers()).await, Ok(true)) {
+            continue;
+        }
         if let Some(successor) = find_successor(store, peering).await {
             return successor;
         }

@@ -6,7 +6,8 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use api_client::{Client, Error, Fence};
+use api_client::{Client, Error, Fence, WatchRequest, WatchSet, target};
+use futures::StreamExt;
 use jiff::Timestamp;
 use objects::{annotation, fencing};
 use process_runtime::{
@@ -16,9 +17,10 @@ use process_runtime::{
 };
 use proto::{
     Kind,
+    forestay::api::v1::watch_event,
     k8s::{coordination::v1::Lease, meta::v1::MicroTime},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
 use crate::{
@@ -30,6 +32,9 @@ use crate::{
 const EXTENSION_FACTOR: u32 = 3;
 /// Leases are short again after this many renewal periods without a late renewal.
 const EXTENSION_PERIODS: u32 = 150;
+/// A candidate that watches the lease still reads it after this many renewal periods: a single API server stores renewals only
+/// for 15 s after a read (design 0031).
+const WATCH_PERIODS: u32 = 5;
 /// Long enough for one retransmission.
 const PROBE_DURATION: Duration = Duration::from_millis(1500);
 
@@ -46,7 +51,7 @@ pub struct Options {
     pub renew_deadline: Duration,
     /// Between two renewals of a leader. With several members of the store, each is a write to all their disks.
     pub renew_period: Duration,
-    /// Between two attempts of a candidate, and of a leader whose renewal failed.
+    /// Between two attempts of a candidate that sees no renewals, and of a leader whose renewal failed.
     pub retry_period: Duration,
 }
 
@@ -134,6 +139,8 @@ pub struct Elector {
     probed: Option<(SocketAddr, bool)>,
     /// The value of `seen`'s time when the holder's machine was found to be down.
     abandoned: Option<Instant>,
+    /// False once a watch was forbidden. An election needs only `get`, `create` and `update`.
+    may_watch: bool,
 }
 
 impl Elector {
@@ -150,6 +157,7 @@ impl Elector {
             annotation: None,
             probed: None,
             abandoned: None,
+            may_watch: true,
         }
     }
 
@@ -176,7 +184,7 @@ impl Elector {
             }
             tokio::select! {
                 () = shutdown.triggered() => return None,
-                () = tokio::time::sleep(self.options.retry_period) => {}
+                () = self.until_next_attempt() => {}
             }
         };
         info!(lease = self.options.name, identity = self.options.identity, "became leader");
@@ -207,6 +215,44 @@ impl Elector {
         Some(term)
     }
 
+    /// Waits while another holder renews the lease in time, and otherwise for one retry period.
+    async fn until_next_attempt(&mut self) {
+        let retry_at = Instant::now() + self.options.retry_period;
+        let limit = self.options.renew_period.saturating_mul(WATCH_PERIODS);
+        if let Ok(Err(error)) = tokio::time::timeout(limit, self.follow_renewals()).await {
+            debug!(lease = self.options.name, %error, "cannot watch the lease");
+            self.may_watch = !error.is_forbidden();
+        }
+        tokio::time::sleep_until(retry_at).await;
+    }
+
+    /// Records renewals until one is overdue, or anything else happens to the lease. A takeover still needs a read, so a watch
+    /// that lags cannot cause one.
+    async fn follow_renewals(&mut self) -> Result<(), Error> {
+        let Options { namespace, name, identity, lease_duration, renew_period, retry_period, .. } = &self.options;
+        let patience = renew_period.saturating_add(*retry_period).min(*lease_duration);
+        let Some((seen, since)) = &mut self.seen else { return Ok(()) };
+        if !self.may_watch || holder(seen).is_empty() || holder(seen) == identity || since.elapsed() >= patience {
+            return Ok(());
+        }
+        let from_revision = objects::meta::revision(seen.meta());
+        let set = WatchSet { target: Some(target::<Lease>(namespace, name)), from_revision, ..WatchSet::default() };
+        let opened = timeout_at(*since + patience, self.client.watch(WatchRequest { sets: vec![set] })).await;
+        let Some(mut messages) = opened.ok().transpose()? else { return Ok(()) };
+        while let Ok(Some(message)) = timeout_at(*since + patience, messages.next()).await {
+            for event in message?.events {
+                let object = event.object.as_ref().filter(|_| event.r#type() != watch_event::Type::Deleted);
+                let lease = object.and_then(|object| object.decode_as::<Lease>().ok());
+                let Some(lease) = lease.filter(|lease| has_same_terms(lease, seen)) else { return Ok(()) };
+                if lease.spec != seen.spec {
+                    *since = Instant::now();
+                }
+                *seen = lease;
+            }
+        }
+        Ok(())
+    }
+
     /// Renews the lease until `done`, or until leadership is lost. The lease duration counts from the start of a
     /// renewal, since other candidates may count from then.
     async fn renew_while_leading(&mut self, mut renewed: Instant, done: &Shutdown) {
@@ -228,7 +274,7 @@ impl Elector {
             let next_deadline = asked + self.extended(self.options.renew_deadline);
             // A renewal that shortens the lease may be stored although its answer is lost.
             deadline = deadline.min(next_deadline);
-            match tokio::time::timeout_at(deadline, self.renew()).await {
+            match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(true)) => {
                     self.late_at = last_late(&self.options, self.late_at, renewed, Instant::now());
                     (renewed, deadline) = (asked, next_deadline);
@@ -387,6 +433,11 @@ fn last_late(options: &Options, late_at: Option<Instant>, renewed: Instant, now:
 fn lease_duration(options: &Options, lease: &Lease) -> Duration {
     let seconds = lease.spec.as_ref().and_then(|spec| u64::try_from(spec.lease_duration_seconds?).ok());
     options.lease_duration.max(Duration::from_secs(seconds.unwrap_or(0)))
+}
+
+fn has_same_terms(new: &Lease, old: &Lease) -> bool {
+    let seconds = |lease: &Lease| lease.spec.as_ref()?.lease_duration_seconds;
+    holder(new) == holder(old) && seconds(new) == seconds(old)
 }
 
 fn holder(lease: &Lease) -> &str {

@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use api_client::error::failure;
-use client_testing::FakeApi;
+use client_testing::{FakeApi, Logs};
 use controller_runtime::{
     leader_election::{Elector, Options},
     metrics,
 };
+use eventually::eventually;
 use process_runtime::shutdown::{Shutdown, Tasks};
 use proto::k8s::coordination::v1::Lease;
 
@@ -104,4 +105,36 @@ async fn a_leader_acquires_its_lease_again_to_fence_its_own_writes() {
     }
     assert!(!term.over().is_triggered());
     shutdown.trigger();
+}
+
+#[tokio::test]
+async fn a_candidate_learns_of_a_release_with_or_without_a_watch() {
+    for may_watch in [true, false] {
+        let (client, fake) = FakeApi::start().await;
+        let (tasks, shutdown) = (Tasks::new(), Shutdown::new());
+        let options = |identity: &str| Options {
+            lease_duration: Duration::from_secs(900),
+            renew_deadline: Duration::from_secs(600),
+            renew_period: Duration::from_secs(300),
+            retry_period: Duration::from_millis(20),
+            ..Options::new("kube-system", "watched", identity)
+        };
+        if !may_watch {
+            fake.forbid_watching("watched");
+        }
+        let logs = Logs::capture("controller_runtime=debug");
+        let term = Elector::new(client.clone(), options("a")).lead(&tasks, shutdown.clone()).await.unwrap();
+        let release = async {
+            if may_watch {
+                eventually("the candidate watches", || async { fake.watched_sets().pop() }).await;
+            } else {
+                logs.until("cannot watch the lease").await;
+            }
+            drop(term);
+        };
+        let candidate = Elector::new(client, options("b")).lead(&tasks, shutdown.clone());
+        let (successor, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(60), candidate), release);
+        assert!(successor.unwrap().is_some());
+        shutdown.trigger();
+    }
 }

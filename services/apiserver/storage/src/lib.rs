@@ -92,6 +92,10 @@ pub trait Store: Send + Sync + 'static {
     async fn lease_keep_alive(&self, id: i64) -> Result<i64, Status>;
     async fn lease_revoke(&self, id: i64) -> Result<(), Status>;
     async fn status(&self) -> Result<StatusResponse, Status>;
+    /// Whether this is one of several members and runs in this process, so that only linearizable reads use the network.
+    fn is_local_replica(&self) -> bool {
+        false
+    }
     /// Whether a value is stored in another form than it would be written now, as with an old encryption key.
     async fn is_stale(&self, _key: &str) -> Result<bool, Status> {
         Ok(false)

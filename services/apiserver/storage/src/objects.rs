@@ -122,6 +122,12 @@ impl Objects {
         self.get_at(key, 0).await
     }
 
+    /// One object as the nearest member has it, without a round trip to a quorum. The store may have a newer one, or none.
+    pub async fn guess(&self, key: &str) -> Option<Entry> {
+        let request = RangeRequest { key: key.to_bytes(), serializable: true, ..RangeRequest::default() };
+        Entry::read(self.store.range(request).await.ok()?.kvs.pop()?).ok()
+    }
+
     /// The newest state of an object of a built-in kind, without its resourceVersion.
     pub async fn read<K: Resource>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
         let info = schema().resource(K::GROUP, K::PLURAL).ok_or_else(StatusError::unknown_resource)?;

@@ -50,6 +50,8 @@ struct State {
     /// The first key of each range request.
     reads: Vec<Bytes>,
     watches: usize,
+    /// The revision that serializable reads see.
+    replica_revision: Option<i64>,
 }
 
 impl Default for MemoryStore {
@@ -71,6 +73,12 @@ impl MemoryStore {
     /// How often a key has been read outside of transactions.
     pub fn reads_of(&self, key: &str) -> usize {
         self.0.state.lock().reads.iter().filter(|read| *read == key.as_bytes()).count()
+    }
+
+    /// Acts as a member that lags from now on. [`Self::reads_of`] no longer counts serializable reads.
+    pub fn freeze_replica(&self) {
+        let mut state = self.0.state.lock();
+        state.replica_revision = Some(state.revision);
     }
 
     /// The number of watches that have been opened.
@@ -214,8 +222,15 @@ fn covers(from: &Bytes, end: &Bytes, key: &Bytes) -> bool {
 impl Store for MemoryStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
         let mut state = self.0.state.lock();
+        if let Some(revision) = state.replica_revision.filter(|_| request.serializable) {
+            return state.range(&RangeRequest { revision, ..request });
+        }
         state.reads.push(request.key.clone());
         state.range(&request)
+    }
+
+    fn is_local_replica(&self) -> bool {
+        self.0.state.lock().replica_revision.is_some()
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {

@@ -43,6 +43,10 @@ pub async fn answer_other_servers(store: Option<&Member>, heartbeats: &Heartbeat
 
 #[async_trait]
 impl Store for InProcessStore {
+    fn is_local_replica(&self) -> bool {
+        !self.0.other_members().is_empty()
+    }
+
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
         self.0.range(request).await
     }

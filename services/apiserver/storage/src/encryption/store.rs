@@ -247,11 +247,19 @@ impl Store for EncryptedStore {
             return Ok(false);
         }
         let key = Bytes::copy_from_slice(key.as_bytes());
+        // A value without providers is never stale, and the read would need a round trip to a quorum.
+        if ProviderLookup::new(&self.configuration.providers()).of(&key).is_none() {
+            return Ok(false);
+        }
         let response = self.store.range(RangeRequest { key, ..RangeRequest::default() }).await?;
         let (providers, stored) = (self.configuration.providers(), response.kvs.into_iter().next());
         let Some(KeyValue { key, value, .. }) = stored else { return Ok(false) };
         let decrypted = decrypt(ProviderLookup::new(&providers).of(&key), &key, value).await;
         Ok(decrypted.is_ok_and(|decrypted| decrypted.is_stale))
+    }
+
+    fn is_local_replica(&self) -> bool {
+        self.store.is_local_replica()
     }
 
     fn encrypts(&self, group: &str, plural: &str) -> bool {

@@ -11,7 +11,10 @@ use std::{
 use apiserver_kinds::SYSTEM_CLASSES;
 use apiserver_request::status_error::{Result, StatusError};
 use apiserver_storage::{keys, store_error};
-use futures::{FutureExt, future::try_join_all};
+use futures::{
+    FutureExt,
+    future::{try_join, try_join_all},
+};
 use objects::label;
 use process_runtime::tick;
 use proto::{
@@ -29,7 +32,7 @@ use proto::{
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::{default_roles::create_default_roles, default_storage_class, older_masters, service_addresses};
+use super::{default_roles::create_default_roles, default_storage_class, older_masters, renewals, service_addresses};
 use crate::{controllers::ensure::ensure, handlers::Api};
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public"];
@@ -40,10 +43,12 @@ const KUBERNETES: &str = "kubernetes";
 /// An apiserver that does not renew its lease for this long is removed from the endpoints.
 const LEASE_SECONDS: i64 = 10;
 const RENEWAL: Duration = Duration::from_secs(2);
-/// The interval while nothing is written, so that no load can delay the renewal.
+/// The interval while only Leases are written, so that no load can delay the renewal.
 const IDLE_RENEWAL: Duration = Duration::from_secs(5);
-/// While the store is unchanged, the objects are only checked at this interval.
+/// While only Leases are written, the objects are only checked at this interval.
 const RECHECK: Duration = Duration::from_mins(1);
+/// The time for the watch cache to reach the store's revision. It does not see all keys.
+const CACHE_LAG_MAX: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_millis(250);
 const SECURE_PORT: i32 = 443;
 const DNS: &str = "kube-dns";
@@ -60,15 +65,23 @@ pub(crate) async fn run(api: Arc<Api>) {
     }
     let mut checked: Option<((u64, i64), Instant)> = None;
     loop {
-        let mut writes = api.watch_cache.subscribe();
+        let (cache, head) = (&api.watch_cache, api.watch_cache.head());
         let round = async {
-            let revisions = (api.watch_cache.head(), api.objects.revision().await?);
-            if checked.is_some_and(|(seen, at)| seen == revisions && at.elapsed() < RECHECK) {
-                return renew(&api, &mut lease).await.map(|_| IDLE_RENEWAL);
+            if let Some(((cached, stored), at)) = checked
+                && at.elapsed() < RECHECK
+                && renewals::skip(cache, cached).is_some()
+            {
+                // Concurrent reads share a round trip to the quorum.
+                let (revision, _) = try_join(api.objects.revision(), renew(&api, &mut lease)).await?;
+                if revision == stored || cache.wait_for_revision(revision.unsigned_abs(), CACHE_LAG_MAX).await {
+                    checked = Some(((head, revision), at));
+                    return Ok(IDLE_RENEWAL);
+                }
             }
+            let revisions = (head, api.objects.revision().await?);
             reconcile(&api, &mut lease, &mut has_default_roles, &mut has_older_masters).await?;
             checked = (has_default_roles && has_older_masters.is_some()).then(|| (revisions, Instant::now()));
-            Ok(RENEWAL)
+            Ok::<_, StatusError>(RENEWAL)
         };
         let pause = match round.await {
             Ok(pause) => pause,
@@ -81,7 +94,7 @@ pub(crate) async fn run(api: Arc<Api>) {
         tokio::select! {
             () = api.shutdown.triggered() => break,
             () = tick::sleep(pause) => {}
-            () = writes.changed().then(|_| tick::sleep(RENEWAL)) => {}
+            () = renewals::until_other_write(cache, head).then(|()| tick::sleep(RENEWAL)) => {}
             _ = advertised.changed() => {
                 checked = None;
                 withdraw_endpoint(&api, std::mem::take(&mut lease)).await;
@@ -163,9 +176,7 @@ async fn ensure_namespace(api: &Api, name: &str) -> Result<()> {
 /// Does the work that becomes due without a change in the store. Returns the endpoint of this API server.
 async fn renew(api: &Api, lease: &mut i64) -> Result<Option<SocketAddr>> {
     // No migration reaches these, and the old encryption key may go as soon as one has succeeded.
-    for key in [keys::SIGNING_KEYS, keys::FRONT_PROXY] {
-        api.objects.rewrite_if_stale(key).await?;
-    }
+    try_join(api.objects.rewrite_if_stale(keys::SIGNING_KEYS), api.objects.rewrite_if_stale(keys::FRONT_PROXY)).await?;
     // Other machines cannot reach a loopback address.
     let advertised = api.advertised.borrow().filter(|own| !own.ip().is_loopback());
     if let Some(own) = advertised {

@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use apiserver_request::status_error::{Result, StatusError};
-use apiserver_storage::{keys, store_error};
+use apiserver_storage::{Event, keys, store_error};
 use bytes::Bytes;
 use objects::annotation;
 use prost::Message;
@@ -62,6 +62,14 @@ async fn exist(api: &Api) -> Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Whether a change of a Lease may begin or end the term of an older leader.
+pub(super) fn is_concerned_by(event: &Event) -> bool {
+    let may_be_older =
+        |raw: Option<&[u8]>| raw.and_then(|raw| Lease::decode(raw).ok()).is_none_or(|lease| has_older_leader(&lease));
+    ELECTIONS.contains(&event.name.as_str())
+        && (may_be_older(event.previous_raw()) || may_be_older(event.object().map(|object| &*object.raw)))
 }
 
 fn has_older_leader(lease: &Lease) -> bool {

@@ -149,7 +149,7 @@ impl Api {
             let own_lease = || self.options.heartbeats.own_lease(&source.state().user, &target);
             let (mut entry, mut is_guess) = match recent.flatten().or_else(|| own_lease().filter(|_| !dry_run)) {
                 Some(entry) => (entry, true),
-                None => (self.entry(registered, namespace, name).await?, false),
+                None => self.first_entry(source.state(), &request).await?,
             };
             let mut allocation = AllocationState::default();
             for _ in 0..ATTEMPTS {

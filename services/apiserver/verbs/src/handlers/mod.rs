@@ -16,6 +16,7 @@ mod delete;
 mod evict;
 mod fencing;
 mod field_numbers;
+mod first_entry;
 pub mod guaranteed_update;
 mod json_body;
 mod node_pods;

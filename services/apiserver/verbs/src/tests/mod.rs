@@ -14,6 +14,7 @@ mod listing;
 mod node_leases;
 mod object_counts;
 mod policies;
+mod quorum_reads;
 mod quotas;
 mod recent_pods;
 mod replicated_volumes;

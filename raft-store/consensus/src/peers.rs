@@ -57,7 +57,7 @@ struct Inner {
     id: u64,
     tls: Option<ClientTls>,
     traffic: Traffic,
-    /// Of connecting. A request to a dead peer fails within twice this, even if the kernel still considers the connection open.
+    /// Of connecting. A request to a dead peer fails after about twice this, even if the kernel still considers the connection open.
     timeout: Duration,
     heartbeat_grace: Duration,
     connections: Mutex<BTreeMap<(u64, ConnectionKind), Connection>>,
@@ -185,7 +185,7 @@ impl Peers {
     /// # Errors
     /// The URL is not usable.
     pub fn channel_to_member_at(&self, url: &str) -> Result<Channel, PeerError> {
-        connect(&[url.to_owned()], false, &self.inner)
+        connect(&[url.to_owned()], false, self.inner.timeout, &self.inner)
     }
 
     fn channel(&self, to: u64, peer: &Peer, urls: &[String], kind: ConnectionKind) -> Result<Channel, PeerError> {
@@ -195,7 +195,9 @@ impl Peers {
         {
             return Ok(known.channel.clone());
         }
-        let channel = connect(urls, witness::is_witness(peer), &self.inner)
+        // Programs ask once a second, and each question would coincide with a ping.
+        let ping_interval = if kind == ConnectionKind::Relay { self.inner.timeout * 3 / 2 } else { self.inner.timeout };
+        let channel = connect(urls, witness::is_witness(peer), ping_interval, &self.inner)
             .map_err(|error| PeerError::Connect(to, peer.name.clone(), Box::new(error)))?;
         connections.insert((to, kind), Connection { urls: urls.to_vec(), channel: channel.clone() });
         Ok(channel)
@@ -205,6 +207,7 @@ impl Peers {
 fn connect(
     urls: &[String],
     is_witness: bool,
+    ping_interval: Duration,
     Inner { tls, traffic, timeout, .. }: &Inner,
 ) -> Result<Channel, PeerError> {
     let (tls, timeout) = (tls.as_ref(), *timeout);
@@ -212,7 +215,7 @@ fn connect(
     let endpoint = Endpoint::from_shared(first.clone())
         .map_err(|error| PeerError::InvalidUrl(first.clone(), error))?
         .connect_timeout(timeout)
-        .http2_keep_alive_interval(timeout)
+        .http2_keep_alive_interval(ping_interval)
         .keep_alive_timeout(timeout)
         // The round-trip probes and the removal checks find broken idle connections.
         .keep_alive_while_idle(false)

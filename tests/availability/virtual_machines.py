@@ -2,6 +2,7 @@
 
 import functools
 import os
+import re
 import shlex
 import socket
 import subprocess
@@ -20,10 +21,12 @@ AGENT = f"#!/bin/sh\nexec busybox nc -ll -p {SHELL_PORT} -e /bin/sh\n"
 # tests/vm/src/machine.rs explains these.
 QEMU = "qemu-system-x86_64 -machine q35 -accel tcg,tb-size=768 -cpu Westmere,-cx16 -nodefaults -no-reboot -display none"
 NBDKIT = "nbdkit --foreground --exit-with-parent --log=null --filter=cache --filter=fua file cache=writeback fuamode=discard"
+# Under emulation, the cipher of WireGuard is faster without SSSE3.
 KERNEL_PARAMETERS = (
-    "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps net.ifnames=0 tsc_early_khz=1000000"
-    " systemd.show_status=0 systemd.journald.forward_to_console=1"
+    "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps net.ifnames=0 tsc=reliable"
+    " clearcpuid=ssse3 cryptomgr.notests systemd.show_status=0 systemd.journald.forward_to_console=1"
     " systemd.mask=docker.service systemd.mask=docker.socket systemd.mask=containerd.service"
+    " systemd.mask=apparmor.service systemd.mask=systemd-udev-trigger.service"
 )
 
 
@@ -31,6 +34,13 @@ KERNEL_PARAMETERS = (
 def guest_image() -> list[str]:
     """The kernel, the initramfs and the shared disk. The first call may need the host's network."""
     return Host().run(HERE / "../vm/image/build", Path(os.environ["CARGO_TARGET_DIR"], "vm"), timeout=3600).out.splitlines()
+
+
+def tsc_khz() -> int:
+    """An emulated processor reads the host's TSC. With a wrong rate, the guest falls back to a slow clock."""
+    bogomips = re.findall(r"^bogomips\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    # On other architectures, QEMU counts nanoseconds.
+    return round(float(bogomips[0]) * 500) if bogomips else 1_000_000
 
 
 @functools.cache
@@ -90,7 +100,8 @@ class VirtualMachine(Machine):
             "-initrd",
             initramfs,
         ]
-        argv += ["-append", f"{KERNEL_PARAMETERS} {identity}", "-device", "virtio-rng-pci", "-serial", "stdio"]
+        argv += ["-append", f"{KERNEL_PARAMETERS} tsc_early_khz={tsc_khz()} {identity}"]
+        argv += ["-device", "virtio-rng-pci", "-serial", "stdio"]
         argv += ["-nic", f"tap,ifname={self.name},script=no,downscript=no,model=virtio-net-pci,mac={self.mac}"]
         for drive in (f"{shared},readonly=on", f"{programs_disk(self.directory)},readonly=on", self.start_cache()):
             argv += ["-drive", f"if=virtio,format=raw,file={drive}"]
@@ -100,6 +111,8 @@ class VirtualMachine(Machine):
     def await_boot(self) -> None:
         # The image has Docker, and emulated machines pause for longer than the default election timeout.
         config = "runtime: builtin\nstore-election-timeout: 3s"
+        # Otherwise a full disk keeps pods away for five minutes after its repair.
+        config += "\neviction-pressure-transition-period: 5s"
         write = f"mkdir -p /etc/forestay; cd /etc/forestay; [ -s config.yaml ] || echo '{config}' >config.yaml; sync"
         eventually(lambda: self.run(write), timeout=600)
 

@@ -54,8 +54,13 @@ class Faults:
     def full_disk(self, name: str) -> Iterator[None]:
         guest, path = self.cluster.guests[name], "/var/lib/forestay/filler"
         assert "No space left" in guest.run(f"fallocate --length 1T {path}", check=False).text
+        eventually(lambda: self.has_disk_pressure(name), TIMEOUT)
         yield
         guest.run(f"rm {path}")
+        eventually(lambda: not self.has_disk_pressure(name), TIMEOUT)
+
+    def has_disk_pressure(self, name: str) -> bool:
+        return any(taint["key"].endswith("disk-pressure") for taint in self.cluster.get(f"node {name}")["spec"].get("taints", []))
 
     def expect_no_takeover(self) -> None:
         consistently(lambda: self.database.record()["owner"] == self.primary, TAKEOVER_SECONDS)
@@ -119,7 +124,9 @@ class Faults:
 
     @scenario
     def full_disk_of_the_primary(self) -> None:
-        self.survive(self.full_disk(self.primary))
+        with self.full_disk(self.primary):
+            self.await_takeover()
+            self.database.await_commit()
 
     @scenario
     def full_disk_of_the_secondary(self) -> None:

@@ -16,10 +16,9 @@ from harness.process import Host
 from machines import HERE
 
 MANIFEST = HERE / "../../deploy/examples/postgres.yaml"
-NODE_PORT = 30432
 # A connection ends when the machine is silent, but waits for a commit on a frozen volume.
 CONNECTION = (
-    f"port={NODE_PORT} user=postgres password=secret sslmode=disable gssencmode=disable connect_timeout=4"
+    "user=postgres password=secret sslmode=disable gssencmode=disable connect_timeout=4"
     " keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=5000"
 )
 PSQL = ("psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--set=ON_ERROR_STOP=1")
@@ -36,34 +35,41 @@ class Commit:
 
 
 class Database:
-    def __init__(self, cluster: GuestCluster) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: GuestCluster, namespace: str = "default", port: int = 30432) -> None:
+        self.cluster, self.namespace, self.port = cluster, namespace, port
         self.commits: list[Commit] = []
 
-    def start(self, storage_class: str = "replicated", size: str = "128Mi") -> None:
+    def start(self, storage_class: str = "replicated", size: str = "128Mi", **claim_fields: str) -> None:
         workload, service = yaml.safe_load_all(MANIFEST.read_text())
         container = workload["spec"]["template"]["spec"]["containers"][0]
         # SCRAM takes seconds under emulation.
         container["env"].append({"name": "POSTGRES_HOST_AUTH_METHOD", "value": "trust"})
         container["image"] = "postgres:1"
         claim = workload["spec"]["volumeClaimTemplates"][0]["spec"]
-        claim |= {"storageClassName": storage_class, "resources": {"requests": {"storage": size}}}
-        service["spec"] |= {"type": "NodePort", "ports": [{"port": 5432, "nodePort": NODE_PORT}]}
+        claim |= {"storageClassName": storage_class, "resources": {"requests": {"storage": size}}, **claim_fields}
+        service["spec"] |= {"type": "NodePort", "ports": [{"port": 5432, "nodePort": self.port}]}
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"password": "secret"}}
-        self.cluster.apply(yaml.safe_dump_all([secret, workload, service]))
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}}
+        self.cluster.apply(yaml.safe_dump_all([namespace, secret, workload, service]), self.namespace)
         self.query("CREATE TABLE IF NOT EXISTS ledger (id uuid PRIMARY KEY)")
         # The test image does not sync a new database.
         self.cluster.guests[self.node()].run("sync")
 
+    def connection(self, address: str) -> str:
+        return f"host={address} port={self.port} {CONNECTION}"
+
+    def get(self, what: str) -> Any:
+        return self.cluster.get(f"{what} -n {self.namespace}")
+
     def query(self, statement: str) -> list[str]:
         address = self.cluster.guests[self.cluster.others(*self.cluster.unreachable)[0]].address
-        return eventually(lambda: Host().run(*PSQL, f"host={address} {CONNECTION}", stdin=statement), TIMEOUT).out.split()
+        return eventually(lambda: Host().run(*PSQL, self.connection(address), stdin=statement), TIMEOUT).out.split()
 
     def node(self) -> str:
-        return str(eventually(lambda: self.cluster.get("pod db-0")["spec"].get("nodeName"), TIMEOUT))
+        return str(eventually(lambda: self.get("pod db-0")["spec"].get("nodeName"), TIMEOUT))
 
     def record(self) -> Any:
-        volume = self.cluster.get(f"pv {self.cluster.get('pvc data-db-0')['spec']['volumeName']}")
+        volume = self.cluster.get(f"pv {self.get('pvc data-db-0')['spec']['volumeName']}")
         return json.loads(volume["metadata"]["annotations"].get("forestay.dev/replication", "{}"))
 
     def await_pair(self) -> tuple[str, str]:
@@ -89,6 +95,14 @@ class Database:
         return [commit for commit in acknowledged if commit.key not in stored]
 
     @contextmanager
+    def stopped(self) -> Iterator[None]:
+        scale = f"stay scale statefulset/db -n {self.namespace} --replicas"
+        self.cluster.desk.run(f"{scale} 0")
+        eventually(lambda: self.get("pods")["items"] == [], TIMEOUT)
+        yield
+        self.cluster.desk.run(f"{scale} 1")
+
+    @contextmanager
     def writing(self) -> Iterator[None]:
         """Commits through each machine's node port, so that a primary that is cut off from the others still has a client."""
         stop = threading.Event()
@@ -96,7 +110,7 @@ class Database:
 
         def write(address: str) -> None:
             while not stop.wait(0.5):
-                argv, pipe = [*PSQL, f"host={address} {CONNECTION}"], subprocess.PIPE
+                argv, pipe = [*PSQL, self.connection(address)], subprocess.PIPE
                 with subprocess.Popen(argv, bufsize=0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as clients[address]:
                     while not stop.is_set() and (commit := insert(clients[address])):
                         self.commits.append(commit)

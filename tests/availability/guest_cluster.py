@@ -22,7 +22,7 @@ START_NODE = """
 class GuestCluster:
     """Each guest has one master, which is either the guest itself or a machine in namespaces that shares the guest's faults."""
 
-    def __init__(self, guests: Sequence[VirtualMachine], masters: Sequence[Machine]) -> None:
+    def __init__(self, guests: Sequence[Machine], masters: Sequence[Machine]) -> None:
         self.guests = {guest.name: guest for guest in guests}
         self.masters = dict(zip(self.guests, masters, strict=True))
         self.unreachable: set[str] = set()
@@ -41,8 +41,8 @@ class GuestCluster:
     def get(self, what: str) -> Any:
         return eventually(lambda: self.desk.run(f"stay get {what} -o json"), timeout=600).json()
 
-    def apply(self, manifest: str) -> None:
-        self.desk.run(f"printf %s {shlex.quote(manifest)} | stay apply -f -")
+    def apply(self, manifest: str, namespace: str = "default") -> None:
+        self.desk.run(f"printf %s {shlex.quote(manifest)} | stay apply -n {namespace} -f -")
 
     def join_command(self, role: str) -> str:
         printed = eventually(lambda: self.desk.run(f"forestay token create --for {role} --print-join-command")).out
@@ -63,7 +63,7 @@ class GuestCluster:
         eventually(lambda: first.run("stay image import images.tar"), timeout=600)
 
     def power_on(self, *names: str) -> None:
-        power_on_together([self.guests[name] for name in names])
+        power_on_together([guest for name in names if isinstance(guest := self.guests[name], VirtualMachine)])
         for name in names:
             if not self.masters[name].process:
                 self.masters[name].power_on()

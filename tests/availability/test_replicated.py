@@ -61,9 +61,10 @@ def check_drain(database):
 
 def check_undo(database):
     desk = database.cluster.desk
-    desk.run("stay scale statefulset/db --replicas 0; stay delete pvc/data-db-0")
-    eventually(lambda: database.cluster.get("pv")["items"] == [], TIMEOUT)
-    desk.run("stay undo pvc/data-db-0 --yes; stay scale statefulset/db --replicas 1")
+    with database.stopped():
+        desk.run("stay delete pvc/data-db-0")
+        eventually(lambda: database.cluster.get("pv")["items"] == [], TIMEOUT)
+        desk.run("stay undo pvc/data-db-0 --yes")
     database.await_commit()
 
 
@@ -80,3 +81,54 @@ def test_maintenance_loses_no_commit(database):
     for check in (check_process_restart, check_drain, check_undo, check_rebuild):
         check(database)
         assert database.lost_commits() == [], check.__name__
+
+
+def check_conversion(database):
+    database.await_commit()
+    database.cluster.desk.run("stay volume move data-db-0 --to-class replicated --yes")
+    database.await_pair()
+
+
+def check_restore_of_the_claim(database):
+    desk, before = database.cluster.desk, len(database.commits)
+    assert "not consistent" not in desk.run("forestay backup --backup-claims --to /var/lib/claims").text
+    database.await_commit()
+    with database.stopped():
+        later = database.commits[-1].key
+        del database.commits[before:]
+        eventually(lambda: desk.run("forestay restore --from /var/lib/claims --claims default/data-db-0 --overwrite"))
+    assert later not in database.query("SELECT id FROM ledger")
+
+
+def check_promotion_of_a_stale_copy(database):
+    faults, cluster, before = Faults(database), database.cluster, len(database.commits)
+    with faults.surviving(cluster.isolated(faults.secondary)):
+        cluster.cut_power(faults.primary)
+    faults.expect_no_takeover()
+    assert faults.primary in cluster.desk.run("stay why pvc/data-db-0", check=False).out
+    del database.commits[before:]
+    cluster.desk.run(f"stay volume promote data-db-0 --node {faults.secondary} --accept-data-loss")
+    database.await_commit()
+    cluster.power_on(faults.primary)
+
+
+def check_rollback_to_before_a_switchover(database):
+    """The restored record names the former primary."""
+    cluster = database.cluster
+    database.await_pair()
+    cluster.desk.run("forestay backup --to /var/lib/objects")
+    check_drain(database)
+    run_together(list(cluster.masters.values()), "deploy/install --stop")
+    cluster.desk.run("forestay restore --from /var/lib/objects --replace --powered-off m12,m13; deploy/install master")
+    database.await_pair()
+
+
+def test_recovery_keeps_the_promised_commits(cluster):
+    database = Database(cluster)
+    database.start("standard")
+    checks = check_conversion, check_restore_of_the_claim, check_promotion_of_a_stale_copy, check_rollback_to_before_a_switchover
+    with database.writing():
+        for check in checks:
+            check(database)
+            database.await_commit()
+            assert database.lost_commits() == [], check.__name__

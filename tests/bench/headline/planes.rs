@@ -41,7 +41,7 @@ const RAISED_LIMITS: [&str; 4] = [
 pub enum Programs {
     /// The program `forestay`.
     Forestay(PathBuf),
-    /// The folder with `etcd`, `kube-apiserver`, `kube-controller-manager` and `kube-scheduler`.
+    /// The directory with `etcd`, `kube-apiserver`, `kube-controller-manager` and `kube-scheduler`.
     Kubernetes(PathBuf),
 }
 
@@ -52,22 +52,22 @@ pub struct ControlPlane {
     processes: Vec<Process>,
     /// The processes that do the work, without the supervisor of `forestay up --masters`.
     measured: Vec<u32>,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl ControlPlane {
     /// Returns once every master is ready and the controllers work.
     pub async fn start(programs: &Programs, masters: u16) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (endpoints, processes) = match programs {
-            Programs::Forestay(program) => forestay(program, folder.path(), masters).await,
-            Programs::Kubernetes(programs) => kubernetes(programs, folder.path(), masters).await,
+            Programs::Forestay(program) => forestay(program, directory.path(), masters).await,
+            Programs::Kubernetes(programs) => kubernetes(programs, directory.path(), masters).await,
         };
         let measured = match programs {
             Programs::Forestay(_) if masters > 1 => children(processes[0].id()),
             _ => processes.iter().map(Process::id).collect(),
         };
-        let plane = Self { endpoints, processes, measured, _folder: folder };
+        let plane = Self { endpoints, processes, measured, _directory: directory };
         for endpoint in &plane.endpoints {
             until_ready(endpoint).await;
             let account = async || endpoint.connect().await.ok()?.get::<ServiceAccount>("default", "default").await;
@@ -107,13 +107,13 @@ async fn until_ready(endpoint: &Endpoint) {
     .await;
 }
 
-async fn forestay(program: &Path, folder: &Path, masters: u16) -> (Vec<Endpoint>, Vec<Process>) {
-    let settings = settings(folder, &WITHOUT_NODE);
+async fn forestay(program: &Path, directory: &Path, masters: u16) -> (Vec<Endpoint>, Vec<Process>) {
+    let settings = settings(directory, &WITHOUT_NODE);
     let mut flags = arguments("up", &settings, &WITHOUT_NODE);
     if masters > 1 {
         flags.extend([format!("--masters={masters}"), "--nodes=0".to_owned()]);
     }
-    let process = Process::start(program, &flags, &folder.join("log"));
+    let process = Process::start(program, &flags, &directory.join("log"));
     eventually_within(START_TIMEOUT, "the API answers", async || settings.directories().admin_kubeconfig().exists())
         .await;
     let Endpoint { port, tls } = Endpoint::of(&settings);
@@ -123,14 +123,14 @@ async fn forestay(program: &Path, folder: &Path, masters: u16) -> (Vec<Endpoint>
 
 /// Each master runs all four programs, and its API server uses its own etcd member.
 /// Scheduler and controller manager have an administrator's certificate, which priority and fairness does not limit.
-async fn kubernetes(programs: &Path, folder: &Path, masters: u16) -> (Vec<Endpoint>, Vec<Process>) {
+async fn kubernetes(programs: &Path, directory: &Path, masters: u16) -> (Vec<Endpoint>, Vec<Process>) {
     let write = |name: &str, text: &str| {
-        fs::write(folder.join(name), text).unwrap();
-        folder.join(name).display().to_string()
+        fs::write(directory.join(name), text).unwrap();
+        directory.join(name).display().to_string()
     };
     let start = |name: &str, flags: &[String], more: &[&str]| {
         let flags: Vec<String> = flags.iter().cloned().chain(more.iter().map(|&flag| flag.to_owned())).collect();
-        Process::start(&programs.join(name), &flags, &folder.join(format!("{name}.log")))
+        Process::start(&programs.join(name), &flags, &directory.join(format!("{name}.log")))
     };
     let authority = Ca::create("bench").unwrap();
     let server = authority.issue(&Subject::server("kube-apiserver", ["127.0.0.1"]), LIFETIME).unwrap();
@@ -164,7 +164,7 @@ async fn kubernetes(programs: &Path, folder: &Path, masters: u16) -> (Vec<Endpoi
         let (name, clients, peers) = (format!("etcd-{}", own[0]), url(own[0]), url(own[1]));
         let etcd = [
             format!("--name={name}"),
-            format!("--data-dir={}", folder.join(&name).display()),
+            format!("--data-dir={}", directory.join(&name).display()),
             format!("--listen-client-urls={clients}"),
             format!("--advertise-client-urls={clients}"),
             format!("--listen-peer-urls={peers}"),

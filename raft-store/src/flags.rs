@@ -137,7 +137,7 @@ pub struct Flags {
     /// CA certificate for verifying other members, in PEM format
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Heartbeat interval in milliseconds; must be the same on all members
+    /// Heartbeat interval in milliseconds; may differ between members
     #[arg(long, env = "ETCD_HEARTBEAT_INTERVAL")]
     heartbeat_interval: Option<u64>,
     /// Election timeout in milliseconds; must be the same on all members

@@ -6,7 +6,7 @@ use openraft::{Config, SnapshotPolicy};
 
 use super::late_answer::LATE_INTERVALS;
 
-/// Timing of leader election and log retention. All members need the same election settings.
+/// Timing of leader election and log retention. All members need the same election timeouts.
 ///
 /// A member campaigns after `election_max` without a heartbeat plus a random time between `election_min` and
 /// `election_max`. By then the old leader has given up its leadership.

@@ -30,6 +30,8 @@ install_build() { guest "tar -C / -xf /dev/vda --strip-components=1 --no-overwri
 boot() {
     local parameters=(root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 no_timer_check mitigations=off norandmaps
         net.ifnames=0 rcupdate.rcu_cpu_stall_suppress=1 systemd.show_status=0 systemd.journald.forward_to_console=1 "$@")
+    # tests/vm/src/clock.rs explains these.
+    parameters+=("$(LC_ALL=C awk '$1 == "bogomips" { printf "tsc=reliable tsc_early_khz=%.0f", $3 * 500; exit }' /proc/cpuinfo)")
     [ -e "$work/disk" ] || cp --sparse=always "$image/disk" "$work/disk"
     # tests/vm/src/machine.rs explains the CPU model.
     qemu-system-x86_64 -machine q35 -accel tcg,tb-size=768 -cpu Westmere,-cx16 -smp 1 -m 1536 \

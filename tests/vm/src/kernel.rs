@@ -10,6 +10,8 @@ use std::{
 use anyhow::{Context as _, bail};
 use nix::unistd::Uid;
 
+use crate::clock;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kernel {
     /// Debian's user-mode Linux: boots in two seconds, and runs programs at native speed. One processor. It has IPVS, but no
@@ -113,14 +115,16 @@ impl Kernel {
                 ]);
             }
             Self::Emulated => {
-                let boot =
-                    "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off random.trust_cpu=on vm.line=ttyS1";
+                let boot = format!(
+                    "console=ttyS0 quiet panic=-1 no_timer_check mitigations=off random.trust_cpu=on vm.line=ttyS1{}",
+                    clock::kernel_parameters()
+                );
                 command
                     .args(["qemu-system-x86_64", "-machine", "pc", "-cpu", "Nehalem"])
                     // Unbounded, the translated code takes a gigabyte.
                     .args(["-accel", "tcg,thread=multi,tb-size=128", "-smp", "2", "-m", "768"])
                     .args(["-nodefaults", "-no-reboot", "-display", "none"])
-                    .args(["-kernel", kernel, "-initrd", &initramfs, "-append", boot])
+                    .args(["-kernel", kernel, "-initrd", &initramfs, "-append", &boot])
                     .args(["-serial", &format!("file:{console}"), "-serial", "stdio"]);
             }
         }

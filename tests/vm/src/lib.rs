@@ -23,6 +23,7 @@
 pub mod agent;
 #[doc(hidden)]
 pub mod cli;
+mod clock;
 pub mod cluster;
 pub mod control;
 mod deprecated;

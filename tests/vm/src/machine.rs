@@ -22,6 +22,7 @@ use tokio::process::{Child, Command};
 pub use crate::deprecated::machine::*;
 use crate::{
     agent::{AgentClient, VIRTIO_PORT},
+    clock,
     forwarding::MachineAddress,
     hardware::{Hardware, ROOT_DRIVE, Throttle},
     image::{Accelerator, Image, create_sparse_file},
@@ -314,10 +315,9 @@ impl Machine {
             self.address.router().ip(),
             self.spec().without.iter().map(|service| format!(" systemd.mask={service}")).collect::<String>()
         );
-        // An emulated processor's TSC runs at 1 GHz. Calibrating it on a busy host gives a wrong rate, and a wrong clock.
         let clock = match self.image.accelerator {
-            Accelerator::Kvm => "",
-            Accelerator::Emulation => " tsc_early_khz=1000000",
+            Accelerator::Kvm => String::new(),
+            Accelerator::Emulation => clock::kernel_parameters(),
         };
         // The machine ends with the thread that started it.
         let mut command = Command::new("setpriv");
@@ -335,7 +335,7 @@ impl Machine {
             .arg(&self.image.kernel)
             .arg("-initrd")
             .arg(&self.image.initramfs)
-            .args(["-append", &(boot + clock)])
+            .args(["-append", &format!("{boot}{clock}")])
             .args(["-drive", &disk(&self.image.disk.display().to_string(), "readonly=on")])
             .args(["-drive", &disk(&path("../programs"), "readonly=on")])
             // The host does not fail: all that the guest has written to its disk survives a power cut of the guest.

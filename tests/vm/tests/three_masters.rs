@@ -88,7 +88,9 @@ spec:
     /// Adapts a command to emulated machines, which can stall for seconds.
     fn for_slow_machines(line: &str) -> String {
         if line.ends_with("master --init") {
-            format!("{line} --store-election-timeout=3s")
+            format!("{line} --store-election-timeout=3s --timeout=1h")
+        } else if line.contains(" --join ") || line.starts_with("forestay-start ") {
+            format!("{line} --timeout=1h")
         } else if let Some((_, name)) = line.split_once("members --remove ") {
             // The leader rejects this while another master is not responding. A failed attempt may still have removed the member.
             format!("until said=$({line} 2>&1) || echo \"$said\" | grep 'member {name} not found'; do sleep 2; done")

@@ -188,6 +188,13 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
+/// The path of a binary that Cargo built with this test. Packaged binaries are static, so they ignore `LD_PRELOAD`.
+pub fn cargo_binary(name: &str) -> PathBuf {
+    let path = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
+    assert!(path.exists(), "{} is missing: run deploy/build tests next", path.display());
+    path
+}
+
 /// The `forestay` in the directory `FORESTAY_OLDER`. Reports a skip if the variable is not set.
 pub fn previous_release() -> Option<PathBuf> {
     let Some(directory) = std::env::var_os("FORESTAY_OLDER") else {

@@ -23,7 +23,7 @@ use nix::{
 use process_runtime::tls::{Identity, Subject};
 use tempfile::TempDir;
 use tests::{
-    cluster::{Process, binary, fake_node_settings, role_arguments},
+    cluster::{Process, binary, cargo_binary, fake_node_settings, role_arguments},
     eventually,
     masters::{Master, signal},
     satisfies,
@@ -58,7 +58,7 @@ impl Sandbox {
     /// Starts `forestay COMMAND` with these variables.
     fn start(&self, variables: &[String], command: &str, settings: Settings, flags: &[String]) -> Master {
         let log = self.path(&format!("{}-{command}.log", settings.node_name()));
-        let program = [binary("forestay").display().to_string()];
+        let program = [binary_for(variables, "forestay").display().to_string()];
         let words = [variables, &program, &role_arguments(command, &settings, &[]), flags].concat();
         Master { process: Process::start(Path::new("env"), &words, &log), settings, log }
     }
@@ -106,6 +106,11 @@ fn shell(script: &str) {
 
 const FAKETIME: [&str; 2] = ["LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
 
+/// A build of `name` on which these variables take effect.
+fn binary_for(variables: &[String], name: &str) -> PathBuf {
+    if variables.iter().any(|variable| variable.starts_with("LD_PRELOAD=")) { cargo_binary(name) } else { binary(name) }
+}
+
 /// Variables that shift the clock of a process.
 fn clock(shift: &str) -> Vec<String> {
     FAKETIME.map(str::to_owned).into_iter().chain([format!("FAKETIME={shift}")]).collect()
@@ -122,7 +127,7 @@ fn set_clock(file: &Path, shift: &str) -> Vec<String> {
 /// Runs a program with these variables until it succeeds. Returns its output.
 async fn until_succeeds(variables: &[String], program: &str, words: &[impl AsRef<OsStr>]) -> String {
     let mut command = Command::new("env");
-    command.args(variables).arg(binary(program)).args(words);
+    command.args(variables).arg(binary_for(variables, program)).args(words);
     let what = format!("{command:?} succeeds");
     let output =
         eventually(&what, async || satisfies(command.output().unwrap(), |output| output.status.success())).await;
@@ -136,7 +141,8 @@ fn admin(master: &Master) -> String {
 /// Runs doctor with these variables until its output and exit code are as expected. Returns the output.
 async fn until(variables: &[String], what: &str, is_expected: impl Fn(&str, Option<i32>) -> bool) -> String {
     eventually(&format!("doctor reports {what:?}"), async || {
-        let output = Command::new("env").args(variables).arg(binary("stay")).arg("doctor").output().unwrap();
+        let output =
+            Command::new("env").args(variables).arg(binary_for(variables, "stay")).arg("doctor").output().unwrap();
         let report = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         satisfies(report, |report| is_expected(report, output.status.code()))
     })

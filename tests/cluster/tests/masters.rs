@@ -31,7 +31,7 @@ use proto::{
     },
 };
 use tests::{
-    cluster::{FAKE_NODE, Process, arguments, binary, previous_release, settings_on, spaced_free_ports},
+    cluster::{FAKE_NODE, Process, arguments, binary, cargo_binary, previous_release, settings_on, spaced_free_ports},
     cluster_summary, eventually,
     load::{config_map, write, write_maps},
     masters::{LocalCluster, Master, children, is_alive, kill, master_behind_api_proxy, members, signal},
@@ -458,9 +458,7 @@ async fn previous_release_masters_are_upgraded_under_load_and_one_is_rolled_back
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_machine_masters_can_be_rolled_back_until_finalization() {
-    // It is not packaged, so it is in Cargo's output directory rather than in `FORESTAY_BIN`.
-    let newer = std::env::current_exe().unwrap().parent().unwrap().with_file_name("forestay-next");
-    assert!(newer.exists(), "{} is missing: run tests/run build-release", newer.display());
+    let newer = cargo_binary("forestay-next");
     let (older, directory) = (binary("forestay"), tempfile::tempdir().unwrap());
     let mut masters = start_masters_of(&older, directory.path()).await;
     let known = store_of(&masters[0]);
@@ -535,7 +533,7 @@ async fn long_proof_syncs_of_half_a_second_cause_no_election_no_lost_lease_and_n
     let program = [
         format!("LD_PRELOAD={}", shim.display()),
         format!("SLOW_WHILE={}", slow.display()),
-        binary("forestay").display().to_string(),
+        cargo_binary("forestay").display().to_string(),
     ];
     // Two nodes, since nothing is evicted while no node is ready.
     let flags = ["--masters=3", "--nodes=2", "--node-grace-seconds=12", "--eviction-seconds=1"];

@@ -9,7 +9,7 @@ import pytest
 from conftest import powering_off
 from machines import Machine, NamespaceMachine
 from machines import testbed as new_testbed
-from website import WORKLOADS, Site, write_images
+from website import Site, write_images
 
 CURRENT = Path(os.environ["FORESTAY_BIN"])
 
@@ -63,7 +63,9 @@ def test_upgrade_fails_no_request_and_keeps_containers_and_records(previous_site
         monkeypatch.setenv("FORESTAY_BIN", str(CURRENT))
         site.settle()
         site.desk.run("forestay settings set fast-failover=true volume-copies=true")
-        site.await_answers(*WORKLOADS)
+        # The command returns before the masters restart.
+        site.until(lambda: " is pending: " not in site.desk.run("forestay settings list").out)
+        site.settle()
     assert {name: score.failures for name, score in scores.items() if score.failures} == {}
     assert identities(site) == before
     assert site.client.lost_records() == []

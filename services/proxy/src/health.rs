@@ -95,7 +95,8 @@ pub async fn serve(address: SocketAddr, health: HealthState, tasks: &Tasks, shut
         .route("/healthz", get(node_health))
         .route("/livez", get(proxy_health))
         .route("/healthz/gateway", get(gateway_health));
-    let own = serve_http(listener, health.other_routes.clone().merge(routes.with_state::<()>(health.clone())));
+    let routes = routes.with_state::<()>(health.clone()).merge(rules_route(health.sync_status.clone()));
+    let own = serve_http(listener, health.other_routes.clone().merge(routes));
     let shutdown = shutdown.clone();
     tasks.spawn("proxy health checks", async move {
         tokio::select! {
@@ -240,6 +241,15 @@ async fn proxy_health(State(health): State<HealthState>) -> Response {
     health.answer(true)
 }
 
+/// The check of `stay upgrade`. It has no [`FAILURE_GRACE`], which is longer than the trial of a new build.
+fn rules_route(sync_status: watch::Receiver<SyncStatus>) -> Router {
+    let check = move || {
+        let is_in_force = sync_status.borrow().is_in_force;
+        std::future::ready(if is_in_force { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE })
+    };
+    Router::new().route("/forestay/rules", get(check))
+}
+
 fn is_proxy_healthy(status: SyncStatus, now: Instant) -> bool {
     status.at.is_some() && status.failing_since.is_none_or(|since| now < since + FAILURE_GRACE)
 }
@@ -307,6 +317,22 @@ mod tests {
             [59, 60].map(|seconds| is_proxy_healthy(failing, now + Duration::from_secs(seconds))),
             [true, false]
         );
+    }
+
+    #[tokio::test]
+    async fn upgrade_check_fails_as_soon_as_rules_cannot_be_applied() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, status) = (listener.local_addr().unwrap(), watch::Sender::new(SyncStatus::default()));
+        let _answering = AbortOnDropHandle::new(tokio::spawn(serve_http(listener, rules_route(status.subscribe()))));
+        let applied = SyncStatus { at: Some(Timestamp::MIN), is_in_force: true, ..SyncStatus::default() };
+        let failing = SyncStatus { is_in_force: false, failing_since: Some(Instant::now()), ..applied };
+        for (current, expected) in [(applied, "200"), (failing, "503")] {
+            status.send_replace(current);
+            let (mut stream, mut reply) = (TcpStream::connect(address).await.unwrap(), String::new());
+            stream.write_all(b"GET /forestay/rules HTTP/1.0\r\n\r\n").await.unwrap();
+            stream.read_to_string(&mut reply).await.unwrap();
+            assert_eq!(reply.split(' ').nth(1), Some(expected));
+        }
     }
 
     #[tokio::test]

@@ -110,7 +110,7 @@ pub async fn of_proxy(address: IpAddr, port: u16) -> Result<()> {
     }
     let address = SocketAddr::new(if address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address }, port);
     let mut stream = TcpStream::connect(address).await.context("cannot query the service proxy")?;
-    stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n").await?;
+    stream.write_all(b"GET /forestay/rules HTTP/1.0\r\n\r\n").await?;
     let mut status = [0; "HTTP/1.0 200".len()];
     stream.read_exact(&mut status).await?;
     ensure!(status.ends_with(b"200"), "the Service rules have not been applied");

@@ -334,6 +334,21 @@ fn removal_leaves_the_files_of_the_administrator() {
     assert!(output.status.success() && said.ends_with("\nencryption.yaml\n"), "{said}");
 }
 
+#[test]
+fn removal_is_rejected_if_the_package_is_installed() {
+    let root = tempfile::tempdir().unwrap();
+    let files = ["usr/bin/forestay", "etc/forestay/up", "etc/forestay/data-dir", "etc/forestay/release.pub"]
+        .map(|name| root.path().join(name));
+    for file in &files {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, "").unwrap();
+    }
+    let output = Command::new("../../deploy/install").arg("--root").arg(root.path()).arg("--remove").output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && error.contains("forestay-uninstall"), "{error}");
+    assert!(files.iter().all(|file| file.exists()));
+}
+
 /// Runs in a separate mount namespace with an empty `/etc` and without systemd, so nothing is started.
 #[test]
 fn saved_data_directory_survives_other_flags_and_reaches_all_commands() {

@@ -209,6 +209,7 @@ install_deb() {
 }
 
 # The package recommends a mail server, and loads the module at boot with large memory pools. Nodes load it when they need it.
+# Uninstalling Forestay keeps drbd-utils, so it also keeps the mask.
 install_drbd() {
     DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet --no-install-recommends --no-remove --no-upgrade \
         -o DPkg::Lock::Timeout=300 drbd-utils || return

@@ -223,8 +223,8 @@ impl Settings {
                 let given = self.cluster_flags();
                 self.apply_cluster_flags(flags.lines()).with_context(|| format!("cannot read {}", path.display()))?;
                 for (flag, used) in replaced(&given, &default_flags(), &self.cluster_flags()) {
-                    let file = path.display();
-                    warn!(%file, flag, used, "a flag has no effect because the cluster has a different value: change the cluster's value with `forestay settings set`");
+                    let (file, remedy) = (path.display(), remedy_for_replaced(flag));
+                    warn!(%file, flag, used, "a flag has no effect because the cluster has a different value: {remedy}");
                 }
                 for flag in added(&given, &flags) {
                     warn!(
@@ -269,6 +269,14 @@ fn replaced<'flags>(
         used.iter().find(|used| used.split_once('=').is_some_and(|(used, _)| used == name)).map_or("", String::as_str)
     };
     changed.map(|flag| (flag.as_str(), used_instead(flag))).collect()
+}
+
+fn remedy_for_replaced(flag: &str) -> &'static str {
+    if FIXED_FLAGS.iter().any(|name| flag.starts_with(*name)) {
+        "remove the flag, or create a new cluster to use its value"
+    } else {
+        "change the cluster's value with `forestay settings set`"
+    }
 }
 
 /// Sets a value if there is one; false if not.
@@ -336,5 +344,13 @@ mod tests {
     fn a_flag_that_is_added_after_joining_and_needs_all_machines_is_named() {
         let given = crate::settings::tests::settings(&["--wireguard", "--tls-san=a.example"]).cluster_flags();
         assert_eq!(super::added(&given, "--tls-san=b.example\n"), ["--wireguard=true"]);
+    }
+
+    #[test]
+    fn settings_set_is_suggested_only_for_flags_that_it_accepts() {
+        for (name, _) in forestay_rollouts::shared_settings::values::FIXED {
+            assert!(!remedy_for_replaced(&format!("--{name}=x")).contains("settings set"), "{name}");
+        }
+        assert!(remedy_for_replaced("--eviction-seconds=7").contains("settings set"));
     }
 }

@@ -17,9 +17,12 @@ use forestay_pki::certificates::Holder;
 use futures::{StreamExt, TryStreamExt, future::BoxFuture};
 use jiff::Timestamp;
 use process_runtime::tls::Servers;
-use proto::forestay::cluster::v1::{
-    Build, DownloadBuildRequest, UpgradeReport, UpgradeSpec, UpgradeTask, WatchUpgradeRequest, upgrade_report::State,
-    upgrade_task::Action, upgrades_client::UpgradesClient,
+use proto::{
+    forestay::cluster::v1::{
+        Build, DownloadBuildRequest, UpgradeReport, UpgradeSpec, UpgradeTask, WatchUpgradeRequest,
+        upgrade_report::State, upgrade_task::Action, upgrades_client::UpgradesClient,
+    },
+    k8s::core::v1::PersistentVolume,
 };
 use tokio::{
     sync::{OnceCell, watch},
@@ -315,11 +318,18 @@ impl Agent {
     async fn stage(&self, build: &Build, duration_max: Duration) -> Result<()> {
         let (builds, unpacked) = (self.builds.clone(), build.clone());
         spawn_blocking(move || staging::unpack(&builds, &unpacked)).await?.context("cannot unpack the build")?;
-        let version = staging::probe(&self.builds.program(&build.program_sha256)).await?;
-        match self.local.store {
-            Some(_) => staging::check_finalization(&self.options.finalization, version, duration_max),
-            None => Ok(()),
+        let capabilities = staging::probe(&self.builds.program(&build.program_sha256)).await?;
+        if self.local.store.is_none() {
+            return Ok(());
         }
+        if !capabilities.has_image_volumes {
+            let client = self.local.client_as(&Holder::Admin)?;
+            let listing = client.list::<PersistentVolume>("", api_client::Selection::default());
+            let listed = timeout(health::TIMEOUT, listing).await.context("the API is not responding")?;
+            let (volumes, _) = listed.context("cannot list the volumes")?;
+            staging::check_no_image_volumes(&volumes)?;
+        }
+        staging::check_finalization(&self.options.finalization, capabilities.machine_version, duration_max)
     }
 
     async fn switch(&self, upgrade: &str, spec: &UpgradeSpec, build: &Build) -> Result<()> {

@@ -24,6 +24,8 @@ use super::{
 
 /// The argument at which a build that can take part in upgrades prints the version of its store's state machine.
 pub(super) const PROBE: &str = "--upgrade-probe";
+/// The line of the probe's output that announces support for sized and replicated volumes.
+pub(super) const IMAGE_VOLUMES: &str = "image-volumes";
 
 /// What a command is to the builds of its data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +68,7 @@ pub fn exit_if_probed(check: impl FnOnce() -> Result<()>) -> Result<()> {
     if env::args_os().nth(1).is_some_and(|argument| argument == PROBE) {
         check()?;
         println!("store {}", raft_store::state_machine::MACHINE_VERSION);
+        println!("{IMAGE_VOLUMES}");
         process::exit(0);
     }
     Ok(())

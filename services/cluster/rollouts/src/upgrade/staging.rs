@@ -2,16 +2,21 @@
 
 use std::{env::consts::ARCH, fs::File, io, path::Path, process::Stdio, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use build_files::PublicKeys;
 use files::{Draft, Durability};
 use forestay_data_dir::builds::{self, Builds};
+use objects::volume::Layout;
 use process_runtime::permissions;
-use proto::forestay::cluster::v1::{Build, UpgradeSpec};
+use proto::{
+    Kind,
+    forestay::cluster::v1::{Build, UpgradeSpec},
+    k8s::core::v1::PersistentVolume,
+};
 use raft_store::state_machine::MACHINE_VERSION;
 
 use super::{
-    launcher::PROBE,
+    launcher::{IMAGE_VOLUMES, PROBE},
     plan,
     privilege::{self, Program},
 };
@@ -23,6 +28,20 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Finalization {
     pub version_max: Option<u32>,
     pub after: Duration,
+}
+
+/// What a build reports when it is probed.
+pub struct Capabilities {
+    /// The version of its store's state machine.
+    pub machine_version: u32,
+    pub has_image_volumes: bool,
+}
+
+impl Capabilities {
+    fn parse(output: &str) -> Option<Self> {
+        let machine_version = output.lines().find_map(|line| line.strip_prefix("store ")?.parse::<u32>().ok())?;
+        Some(Self { machine_version, has_image_volumes: output.lines().any(|line| line == IMAGE_VOLUMES) })
+    }
 }
 
 /// The build for this machine.
@@ -77,11 +96,11 @@ pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
     Ok(())
 }
 
-/// Runs the program once. Returns the version of its store's state machine.
+/// Runs the program once.
 ///
 /// # Errors
 /// Where it does not run on this machine, or could not finish an upgrade.
-pub async fn probe(program: &Path) -> Result<u32> {
+pub async fn probe(program: &Path) -> Result<Capabilities> {
     let program = Program::open(program).context("cannot open the new build")?;
     let run = async {
         loop {
@@ -105,7 +124,19 @@ pub async fn probe(program: &Path) -> Result<u32> {
     let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     ensure!(!complaint.contains(PROBE), "the new build does not support `stay upgrade`: install it with a package");
     ensure!(output.status.success(), "the new build failed to start ({}) {}", output.status, complaint.trim());
-    said.lines().find_map(|line| line.strip_prefix("store ")?.parse().ok()).context("the binary is not forestay")
+    Capabilities::parse(&said).context("the binary is not forestay")
+}
+
+/// Versions before 0.5 cannot mount images, and their backups treat these volumes as deleted.
+///
+/// # Errors
+/// Names the first sized or replicated volume.
+pub fn check_no_image_volumes(volumes: &[PersistentVolume]) -> Result<()> {
+    let Some(volume) = volumes.iter().find(|volume| Layout::of(volume).is_image()) else { return Ok(()) };
+    bail!(
+        "the build cannot mount or back up sized and replicated volumes, such as persistentvolume/{}: copy their files to claims of another class and delete the volumes, or use version 0.5 or later",
+        volume.meta().name
+    )
 }
 
 /// # Errors
@@ -133,5 +164,24 @@ mod tests {
         assert!(passes(day, None, MACHINE_VERSION + 1) && passes(at_once, None, MACHINE_VERSION));
         assert!(!passes(at_once, None, MACHINE_VERSION + 1));
         assert!(passes(at_once, Some(MACHINE_VERSION), MACHINE_VERSION + 1));
+    }
+
+    #[test]
+    fn older_builds_report_no_image_volumes() {
+        let parse =
+            |output: &str| Capabilities::parse(output).map(|found| (found.machine_version, found.has_image_volumes));
+        assert_eq!(parse("store 3\n"), Some((3, false)));
+        assert_eq!(parse("store 3\nimage-volumes\n"), Some((3, true)));
+        assert_eq!(parse(""), None);
+    }
+
+    #[test]
+    fn sized_and_replicated_volumes_prevent_a_downgrade() {
+        let passes = |layout: Layout| {
+            let mut volume = PersistentVolume::default();
+            volume.meta_mut().annotations.insert(objects::volume::PROVISIONED_BY.into(), layout.provisioner().into());
+            check_no_image_volumes(&[PersistentVolume::default(), volume]).is_ok()
+        };
+        assert_eq!([Layout::Directory, Layout::Sized, Layout::Replicated].map(passes), [true, false, false]);
     }
 }

@@ -11,6 +11,9 @@ use tonic::{Request, Response, Status};
 
 use crate::Timing;
 
+/// However short the election timeout is, a leader that was silent for less than this counts as alive.
+const LEADER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+
 #[async_trait::async_trait]
 pub trait WitnessDisk: Send + Sync + 'static {
     /// Replaces the state atomically. It is durable on return.
@@ -69,6 +72,12 @@ impl Witness {
 
     pub fn state(&self) -> WitnessState {
         *self.0.state.lock()
+    }
+
+    /// For health checks: whether a leader was heard within two election timeouts, or two seconds if that is longer.
+    pub fn has_live_leader(&self) -> bool {
+        let lease = *self.0.leader_lease.lock();
+        self.has_heard_leader(LEADER_TIMEOUT_MIN.max(lease * 2))
     }
 
     pub fn has_heard_leader(&self, within: Duration) -> bool {
@@ -182,6 +191,28 @@ mod tests {
     fn heartbeats_and_late_requests_change_nothing() {
         for log_id in [None, Some((2, 5))] {
             assert_eq!(decide(state(), &request(Kind::Confirm, 2, 1, log_id), true), Some(state()));
+        }
+    }
+
+    struct NoDisk;
+
+    #[async_trait::async_trait]
+    impl WitnessDisk for NoDisk {
+        async fn save(&self, _state: WitnessState) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn tolerated_leader_silence_follows_the_election_timeout() {
+        let witness = Witness::new(state(), Box::new(NoDisk), &Timing::default());
+        for (election_ms, silence_seconds, is_live) in
+            [(320, 1, true), (320, 3, false), (5000, 9, true), (5000, 11, false)]
+        {
+            witness.set_timing(&Timing::with_election_timeout(Duration::from_millis(election_ms)));
+            witness.answer(request(Kind::Confirm, 2, 1, None)).await.unwrap();
+            tokio::time::advance(Duration::from_secs(silence_seconds)).await;
+            assert_eq!(witness.has_live_leader(), is_live, "{election_ms} ms, {silence_seconds} s");
         }
     }
 }

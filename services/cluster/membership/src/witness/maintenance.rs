@@ -19,7 +19,6 @@ use tokio::{
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::LEADER_SILENCE_MAX;
 use crate::addresses::reconnect;
 
 /// Whoever polls the cluster's status must not wear out the disk.
@@ -86,7 +85,7 @@ impl<T: Send + Sync + 'static> WitnessMaintenance for Maintenance<T> {
         Ok(Response::new(DescribeWitnessResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state: Some(self.voter.state()),
-            has_leader: self.voter.has_heard_leader(LEADER_SILENCE_MAX),
+            has_leader: self.voter.has_live_leader(),
             disk_error: disk_error.map(|error| error.to_string()).unwrap_or_default(),
             credentials: Some(credentials),
             signing_request: next_key.request_pem.clone(),

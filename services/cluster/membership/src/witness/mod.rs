@@ -8,8 +8,3 @@ pub mod maintenance;
 pub mod on_master;
 pub(crate) mod search;
 pub mod settings;
-
-use std::time::Duration;
-
-/// A leader that has been silent for longer is gone.
-pub const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use forestay_membership::witness::LEADER_SILENCE_MAX;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use proto::forestay::cluster::v1::{
@@ -61,7 +60,7 @@ impl Mailbox {
     }
 
     pub(super) async fn check_health(&self) -> Result<()> {
-        ensure!(self.voter.has_heard_leader(LEADER_SILENCE_MAX), "the witness has no leader");
+        ensure!(self.voter.has_live_leader(), "the witness has no leader");
         self.voter.check_disk().await.context("the witness cannot store its vote")
     }
 }

@@ -67,7 +67,8 @@ pub async fn start_with_stock_kubelet(testbed: &mut Testbed) {
     let blocks: Vec<&str> =
         GUIDE.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap().1).collect();
     let [token, bindings, bootstrap, settings, start] = blocks[..] else { panic!("the guide has five blocks") };
-    let created = shell(testbed, &format!("kubectl create -f -; {bindings}"), &token.replace("2027-", "2127-"));
+    let token = token.replace("YYYY-MM-DDThh:mm:ssZ", "2127-01-01T00:00:00Z");
+    let created = shell(testbed, &format!("kubectl create -f -; {bindings}"), &token);
     assert_eq!(created.matches(" created").count(), 4, "{created}");
     let (master, node) = (testbed.machine("m1"), testbed.machine("w1"));
     eventually("the service proxy has joined", || ready(node.path(DATA_DIR).join("pki/ca.crt").exists().then_some(())))

@@ -157,3 +157,16 @@ async fn objects_follow_a_changed_definition_and_watches_end_with_the_old_one() 
     assert_eq!((code, api.get(WIDGETS).await.0), (200, 404));
     assert_eq!(api.get("/apis/example.com").await.0, 404);
 }
+
+#[tokio::test]
+async fn floats_keep_their_last_digit() {
+    let api = TestApi::start().await;
+    let mut definition = definition();
+    definition["spec"]["versions"][1]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["ratios"] =
+        json!({ "type": "array", "items": { "type": "number" } });
+    establish(&api, definition).await;
+    let ratios: Vec<f64> = (1..97_u32).map(|numerator| f64::from(numerator) / 97.0).collect();
+    let (code, created) = api.json("POST", WIDGETS, widget("a", json!({ "size": 1, "ratios": ratios }))).await;
+    assert_eq!(code, 201, "{created}");
+    assert_eq!(api.get(&format!("{WIDGETS}/a")).await.1["spec"]["ratios"], json!(ratios));
+}

@@ -1,6 +1,6 @@
 //! Records how a write changed `metadata.managedFields`, and reverts that. Pure. See docs/design/0067.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use model::managed_fields::{Changes, FieldSet, RESTORING_MANAGER, are_equal_but_for_times};
 use objects::{annotation, gateway};
@@ -24,6 +24,7 @@ const UPDATE: &str = "Update";
 const FIELDS_TYPE: &str = "FieldsV1";
 
 type Fields = FieldSet<'static>;
+type ByManager<'a> = BTreeMap<Manager, (FieldSet<'a>, Option<Time>)>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Manager {
@@ -46,7 +47,7 @@ impl Manager {
 
 /// The fields of each manager, and the time of its last write.
 #[derive(Clone, Debug, Default)]
-pub struct Owners(BTreeMap<Manager, (Fields, Option<Time>)>);
+pub struct Owners(ByManager<'static>);
 
 fn parse(json: &[u8]) -> Fields {
     FieldSet::from_json(json).map(FieldSet::into_owned).unwrap_or_default()
@@ -65,32 +66,56 @@ fn retain_list_elements(set: &mut Value) -> bool {
     !members.is_empty()
 }
 
+fn decode_entries(entries: &[ManagedFieldsEntry]) -> ByManager<'_> {
+    let mut owners = BTreeMap::new();
+    for ManagedFieldsEntry { operation, manager, api_version, subresource, time, fields_v1, .. } in entries {
+        let manager = Manager { subresource: subresource.clone(), ..Manager::new(operation, manager, api_version) };
+        let fields = fields_v1.as_ref().and_then(|fields| FieldSet::from_json(&fields.raw).ok());
+        owners.insert(manager, (fields.unwrap_or_default(), *time));
+    }
+    owners
+}
+
+/// In the order of Kubernetes.
+fn encode_entries(owners: &ByManager<'_>) -> Vec<ManagedFieldsEntry> {
+    let mut entries = Vec::from_iter(owners.iter().map(|(manager, (fields, time))| ManagedFieldsEntry {
+        manager: manager.name.clone(),
+        operation: manager.operation.clone(),
+        api_version: manager.api_version.clone(),
+        subresource: manager.subresource.clone(),
+        time: *time,
+        fields_type: FIELDS_TYPE.to_owned(),
+        fields_v1: Some(FieldsV1 { raw: fields.to_json() }),
+    }));
+    entries.sort_by_key(|entry| (entry.operation == UPDATE, entry.time.map(|time| time.seconds)));
+    entries
+}
+
+/// Removes the fields that the history does not record.
+fn declared_fields(fields: FieldSet<'_>) -> FieldSet<'_> {
+    static HIDDEN: LazyLock<Fields> = LazyLock::new(|| {
+        annotations(&Value::from_iter(UNDECLARED_ANNOTATIONS.map(|name| (format!("f:{name}"), json!({})))))
+    });
+    let added = if fields.intersects(&HIDDEN) { fields.difference(&HIDDEN) } else { fields };
+    Changes { added, ..Changes::default() }.without_system_fields(&["status", "metadata.finalizers"]).added
+}
+
+fn declared_entries(mut owners: ByManager<'_>) -> Vec<ManagedFieldsEntry> {
+    owners.retain(|_, (fields, _)| {
+        *fields = declared_fields(std::mem::take(fields));
+        !fields.is_empty()
+    });
+    encode_entries(&owners)
+}
+
 impl Owners {
     pub fn of(entries: &[ManagedFieldsEntry]) -> Self {
-        let decode = |entry: &ManagedFieldsEntry| {
-            let ManagedFieldsEntry { operation, manager, api_version, subresource, time, fields_v1, .. } =
-                entry.clone();
-            (
-                Manager { operation, name: manager, api_version, subresource },
-                (parse(&fields_v1.unwrap_or_default().raw), time),
-            )
-        };
-        Self(entries.iter().map(decode).collect())
+        let borrowed = decode_entries(entries).into_iter();
+        Self(borrowed.map(|(manager, (fields, time))| (manager, (fields.into_owned(), time))).collect())
     }
 
-    /// In the order of Kubernetes.
     fn entries(&self) -> Vec<ManagedFieldsEntry> {
-        let mut entries = Vec::from_iter(self.0.iter().map(|(manager, (fields, time))| ManagedFieldsEntry {
-            manager: manager.name.clone(),
-            operation: manager.operation.clone(),
-            api_version: manager.api_version.clone(),
-            subresource: manager.subresource.clone(),
-            time: *time,
-            fields_type: FIELDS_TYPE.to_owned(),
-            fields_v1: Some(FieldsV1 { raw: fields.to_json() }),
-        }));
-        entries.sort_by_key(|entry| (entry.operation == UPDATE, entry.time.map(|time| time.seconds)));
-        entries
+        encode_entries(&self.0)
     }
 
     /// The value of `metadata.managedFields`.
@@ -133,12 +158,7 @@ impl Owners {
 
     /// Without the fields that the history does not record.
     fn declared(&self) -> Self {
-        let hidden =
-            annotations(&Value::from_iter(UNDECLARED_ANNOTATIONS.map(|name| (format!("f:{name}"), json!({})))));
-        self.map(|_, fields| {
-            let all = Changes { added: fields.difference(&hidden), ..Changes::default() };
-            all.without_system_fields(&["status", "metadata.finalizers"]).added
-        })
+        self.map(|_, fields| declared_fields(fields.clone()))
     }
 
     /// The fields whose owners differ.
@@ -176,11 +196,13 @@ pub fn ownership_change(before: &[ManagedFieldsEntry], after: &[ManagedFieldsEnt
     if are_equal_but_for_times(before, after) {
         return OwnershipChange::default();
     }
-    let (before, after) = (Owners::of(before), Owners::of(after));
-    OwnershipChange {
-        released: before.minus(&after).declared().entries(),
-        acquired: after.minus(&before).declared().entries(),
+    let (mut released, mut acquired) = (decode_entries(before), decode_entries(after));
+    for (manager, (old, _)) in &mut released {
+        if let Some((new, _)) = acquired.get_mut(manager) {
+            (*old, *new) = (old.difference(new), new.difference(old));
+        }
     }
+    OwnershipChange { released: declared_entries(released), acquired: declared_entries(acquired) }
 }
 
 /// Takes the owners of an object back through its changes, newest first.

@@ -1,6 +1,6 @@
 //! Which writes are recorded, and what their records have.
 
-use std::io::Read;
+use std::{cell::Cell, io::Read};
 
 use apiserver_admission::decode::OBJECT_BYTES_MAX;
 use apiserver_kinds::RegisteredResource;
@@ -22,6 +22,7 @@ use proto::{
     k8s::meta::v1::ObjectMeta,
 };
 use serde_json::Value;
+use zstd::bulk::Compressor;
 
 use super::{
     custom::extend_difference,
@@ -66,6 +67,8 @@ const ZSTD: u8 = 1;
 /// The store compresses smaller ones well enough.
 const PLAIN_BYTES_MAX: usize = 4 << 10;
 const UNPACKED_BYTES_MAX: usize = 8 << 20;
+/// A compressor grows with its input, so a thread does not keep it after a larger record.
+const COMPRESSOR_REUSE_BYTES_MAX: usize = 64 << 10;
 
 /// The changes that nodes and the cluster's controllers make to such an object are not recorded, so its past is not known.
 pub fn is_made_by_machine(info: &ResourceInfo, meta: &ObjectMeta) -> bool {
@@ -126,7 +129,9 @@ pub fn parts_of(change: &Change) -> [Value; 2] {
 }
 
 fn set_parts(change: &mut Change, parts: [Value; 2]) {
-    [change.before, change.after] = parts.map(|part| if part.is_null() { String::new() } else { part.to_string() });
+    // Faster than `Display`, which passes every token through a formatter.
+    let text = |part: &Value| serde_json::to_string(part).expect("a JSON value can be serialized");
+    [change.before, change.after] = parts.map(|part| if part.is_null() { String::new() } else { text(&part) });
 }
 
 /// The last state of the object, if the change is a deletion.
@@ -142,6 +147,17 @@ pub fn target_of(object: &ObjectKey) -> Target {
     Target { group, resource: plural, namespace, name, ..Target::default() }
 }
 
+fn compress(plain: &[u8]) -> Option<Vec<u8>> {
+    thread_local!(static COMPRESSOR: Cell<Option<Compressor<'static>>> = const { Cell::new(None) });
+    // At this level the window has 2 MiB, so that `after` can refer to `before`.
+    let mut compressor = COMPRESSOR.take().or_else(|| Compressor::new(3).ok())?;
+    let packed = compressor.compress(plain).ok()?;
+    if plain.len() <= COMPRESSOR_REUSE_BYTES_MAX {
+        COMPRESSOR.set(Some(compressor));
+    }
+    Some(packed)
+}
+
 fn pack(change: &Change) -> Option<Vec<u8>> {
     let mut record = Vec::with_capacity(1 + change.encoded_len());
     record.push(PLAIN);
@@ -149,8 +165,7 @@ fn pack(change: &Change) -> Option<Vec<u8>> {
     match record.len() {
         ..=PLAIN_BYTES_MAX => Some(record),
         UNPACKED_BYTES_MAX.. => None,
-        // At this level the window has 2 MiB, so that `after` can refer to `before`.
-        _ => Some([&[ZSTD], &zstd::bulk::compress(&record[1..], 3).ok()?[..]].concat()),
+        _ => Some([&[ZSTD], &compress(&record[1..])?[..]].concat()),
     }
 }
 

@@ -130,7 +130,7 @@ pub(super) fn applied(
 }
 
 /// The result of encoding a custom object and parsing its fields; `None` if that could change them.
-fn custom_fields(mut object: Value) -> Option<Map<String, Value>> {
+pub(super) fn custom_fields(mut object: Value) -> Option<Map<String, Value>> {
     if !is_stored_verbatim(&object, DEPTH_MAX) {
         return None;
     }

@@ -28,7 +28,7 @@ use super::{
     guaranteed_update::{Source, UpdateRequest, UpdateScope, is_missing},
     owner_references::{Origin, remove_duplicates},
     ownership::{self, Ownership, unwritten_fields},
-    patched::{merge_patch, patched},
+    patched::{merge_patch, patched, patched_fields},
     pod_part::PodPart,
 };
 
@@ -117,8 +117,9 @@ impl Api {
                     let config = configuration(patch, options.field_validation, &state.notes)?;
                     applied(kind, target, &current, old.as_custom(), &old.meta().managed_fields, config, writer)?
                 } else {
-                    let raw = patched(&current, kind, patch, parsed.as_ref(), options, &mut warnings)?;
-                    AppliedObject { raw, entries: Vec::new(), fields: None }
+                    let (raw, value) = patched(&current, kind, patch, parsed.as_ref(), options, &mut warnings)?;
+                    let fields = old.as_custom().and_then(|old| patched_fields(&old.fields, parsed.as_ref(), value));
+                    AppliedObject { raw, entries: Vec::new(), fields }
                 };
                 cost::reserve_now(state, gvk.message, &raw)?;
                 let mut new = decode_applied(target, registered, &raw, fields)?;
@@ -199,7 +200,7 @@ impl Api {
             .write_scale(state, registered, target, options, ownership, &mut |current, owners| {
                 let raw = current.encode_to_vec();
                 if !is_apply {
-                    let raw = patched(&raw, kind, patch, None, options, &mut warnings)?;
+                    let (raw, _) = patched(&raw, kind, patch, None, options, &mut warnings)?;
                     let scale = Scale::decode(raw.as_slice()).map_err(StatusError::internal)?;
                     check_name(&proto::Kind::meta(&scale).name, target.name)?;
                     return Ok(scale);

@@ -6,9 +6,12 @@ use apiserver_request::{
 };
 use model::patch::MergePatch;
 use proto::codec::{self, abridged, duplicate_keys, proto_to_value, value_to_proto};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{apply::AppliedKind, json_body::has_all_keys};
+use super::{
+    apply::{AppliedKind, custom_fields},
+    json_body::has_all_keys,
+};
 
 /// Warnings per response; each becomes a header.
 const WARNINGS_MAX: usize = 10;
@@ -17,7 +20,7 @@ const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
 
 /// Applies the patch to an encoded message, and returns the encoded result. Follows `jsonPatcher` and `smpPatcher`.
 ///
-/// With the `parsed` patch, only the fields that it names are converted to JSON and back.
+/// With the `parsed` patch, only the fields that it names are converted to JSON and back. Also returns that JSON.
 ///
 /// # Errors
 /// 400 for a malformed patch; 422 if it cannot be applied, or its result is not of the kind.
@@ -28,7 +31,7 @@ pub(super) fn patched(
     parsed: Option<&MergePatch>,
     options: &WriteOptions,
     warnings: &mut Vec<String>,
-) -> Result<Vec<u8>> {
+) -> Result<(Vec<u8>, Value)> {
     let gvk = kind.gvk;
     let selected = parsed.map(|parsed| parsed.select(raw)).transpose().map_err(StatusError::internal)?;
     let object = proto_to_value(gvk.message, selected.as_deref().unwrap_or(raw), Some((gvk.api_version, gvk.kind)))
@@ -53,7 +56,7 @@ pub(super) fn patched(
         decoded.bytes = parsed.splice(raw, &decoded.bytes).map_err(StatusError::internal)?;
     }
     if options.field_validation == FieldValidation::Ignore {
-        return Ok(decoded.bytes);
+        return Ok((decoded.bytes, value));
     }
     let issues =
         own_issues(patch, parsed).into_iter().chain(decoded.issues.iter().map(ToString::to_string)).chain(unknown);
@@ -62,7 +65,23 @@ pub(super) fn patched(
         return Err(invalid(patch, &format!("strict decoding error: {}", issues.join(", "))));
     }
     *warnings = issues;
-    Ok(decoded.bytes)
+    Ok((decoded.bytes, value))
+}
+
+/// The fields of a patched custom object, given the JSON from [`patched`]. `None` if its encoding must be parsed.
+pub(super) fn patched_fields(
+    old: &Map<String, Value>,
+    parsed: Option<&MergePatch>,
+    value: Value,
+) -> Option<Map<String, Value>> {
+    let mut fields = custom_fields(value)?;
+    let Some(parsed) = parsed else { return Some(fields) };
+    // A key that looks like a directive selects the whole object.
+    let named = parsed.document().as_object().filter(|named| !named.keys().any(|name| name.starts_with('$')))?;
+    let kept = old.iter().filter(|(name, _)| !named.contains_key(name.as_str()));
+    fields.extend(kept.map(|(name, value)| (name.clone(), value.clone())));
+    fields.sort_keys();
+    Some(fields)
 }
 
 /// Parses a merge patch or a strategic merge patch. `None` for other kinds, and for a malformed one, which [`patched`] reports.
@@ -146,5 +165,34 @@ fn as_in_go(value: &Value) -> String {
             format!("map[{}]", fields.join(" "))
         }
         Value::Bool(_) | Value::Number(_) => value.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apiserver_kinds::custom::CustomValue;
+
+    use super::*;
+
+    #[test]
+    fn patched_fields_equal_parsed_fields() {
+        let message = codec::schema().custom_object();
+        let object = json!({ "metadata": { "name": "a" }, "spec": { "ratio": 0.5 }, "status": { "b": 1 } });
+        let raw = value_to_proto(message, &object).unwrap().bytes;
+        let old = CustomValue::decode(&raw).unwrap();
+        for (patch, is_known) in [
+            (r#"{"status":{"a":2},"data":1}"#, true),
+            (r#"{"status":null}"#, true),
+            (r#"{"metadata":{"labels":{"a":"b"}}}"#, true),
+            (r#"{"status":{"b":2.0}}"#, false),
+            (r#"{"$a":1,"spec":null}"#, false),
+        ] {
+            let parsed = MergePatch::parse(message, patch.as_bytes()).unwrap();
+            let value = parsed.apply(proto_to_value(message, &parsed.select(&raw).unwrap(), None).unwrap());
+            let spliced = parsed.splice(&raw, &value_to_proto(message, &value).unwrap().bytes).unwrap();
+            let expected = is_known.then_some(CustomValue::decode(&spliced).unwrap().fields);
+            let found = patched_fields(&old.fields, Some(&parsed), value);
+            assert_eq!(json!(found).to_string(), json!(expected).to_string(), "{patch}");
+        }
     }
 }

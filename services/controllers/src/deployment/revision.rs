@@ -44,8 +44,10 @@ pub fn revision(set: &ReplicaSet) -> i64 {
 
 /// Whether a ReplicaSet was made from this template.
 pub fn has_template(set: &ReplicaSet, template: &PodTemplateSpec) -> bool {
-    let made_from = set.spec.as_ref().and_then(|spec| spec.template.clone()).unwrap_or_default();
-    without_hash(made_from) == without_hash(template.clone())
+    let empty = PodTemplateSpec::default();
+    let made_from = set.spec.as_ref().and_then(|spec| spec.template.as_ref()).unwrap_or(&empty);
+    let metadata = |of: &PodTemplateSpec| without_hash(PodTemplateSpec { metadata: of.metadata.clone(), spec: None });
+    made_from.spec == template.spec && metadata(made_from) == metadata(template)
 }
 
 /// Whether a ReplicaSet's template differs from this one only in notation, or in the defaults of another version.

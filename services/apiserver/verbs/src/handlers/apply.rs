@@ -13,6 +13,7 @@ use model::{
     schema::{Protobuf, Schema},
     structural::Structural,
 };
+use objects::json::are_equal;
 use proto::{
     codec::{self, DEPTH_MAX, proto_to_value, value_to_proto},
     k8s::meta::v1::{ManagedFieldsEntry, StatusCause},
@@ -109,9 +110,11 @@ pub(super) fn applied(
         proto_to_value(gvk.message, &raw, Some((gvk.api_version, gvk.kind))).map_err(|error| error.to_string())
     };
     let change = Change { live: &live, config: &config, entries, writer, unwritten, stored: &stored };
+    let stored_metadata = custom.and(live.get("metadata"));
+    let is_stored = |object: &Value| is_stored_custom_object(object, stored_metadata);
     let applied = match schema {
         None => change.apply(Protobuf::Message(gvk.message), is_forced, &|_| false),
-        Some(schema) => change.apply(schema.object_type(), is_forced, &is_stored_custom_object),
+        Some(schema) => change.apply(schema.object_type(), is_forced, &is_stored),
     };
     let applied = applied.map_err(|error| match error {
         Error::Invalid(_) => StatusError::bad_request(format!(
@@ -140,12 +143,13 @@ pub(super) fn custom_fields(mut object: Value) -> Option<Map<String, Value>> {
 }
 
 /// Whether encoding and decoding a custom object is certain to return an equal value.
-fn is_stored_custom_object(object: &Value) -> bool {
+fn is_stored_custom_object(object: &Value, stored_metadata: Option<&Value>) -> bool {
     let (message, metadata) = (codec::schema().object_meta(), &object["metadata"]);
     is_stored_verbatim(object, DEPTH_MAX)
-        && value_to_proto(message, metadata)
-            .and_then(|decoded| proto_to_value(message, &decoded.bytes, None))
-            .is_ok_and(|stored| objects::json::are_equal(&stored, metadata))
+        && (stored_metadata.is_some_and(|stored| are_equal(stored, metadata))
+            || value_to_proto(message, metadata)
+                .and_then(|decoded| proto_to_value(message, &decoded.bytes, None))
+                .is_ok_and(|stored| are_equal(&stored, metadata)))
 }
 
 /// The codec normalizes floats and limits the depth, and its parser reserves some keys.

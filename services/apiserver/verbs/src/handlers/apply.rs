@@ -94,12 +94,11 @@ pub(super) fn applied(
     } else {
         entries
     };
-    let mut encoded = without(live, MANAGED_FIELDS);
-    if custom.is_some() {
-        encoded = without(&encoded, &[custom_object::JSON]);
-    }
+    let encoded = without(live, MANAGED_FIELDS);
+    let metadata = custom.map(|_| without(&encoded, &[custom_object::JSON]));
     let mut live =
-        proto_to_value(gvk.message, &encoded, Some((gvk.api_version, gvk.kind))).map_err(StatusError::internal)?;
+        proto_to_value(gvk.message, metadata.as_ref().unwrap_or(&encoded), Some((gvk.api_version, gvk.kind)))
+            .map_err(StatusError::internal)?;
     if let (Value::Object(live), Some(custom)) = (&mut live, custom) {
         for (name, value) in &custom.fields {
             live.entry(name).or_insert_with(|| value.clone());
@@ -126,6 +125,12 @@ pub(super) fn applied(
         )),
         Error::Conflicts(conflicts) => conflict(&conflicts),
     })?;
+    if custom.is_some()
+        && are_equal(&applied.object, &live)
+        && let Some(fields) = custom_fields(live)
+    {
+        return Ok(AppliedObject { raw: encoded, entries: applied.entries, fields: Some(fields) });
+    }
     let decoded = value_to_proto(gvk.message, &applied.object)
         .map_err(|error| StatusError::bad_request(format!("cannot decode the applied configuration: {error}")))?;
     let fields = schema.and(Some(applied.object)).and_then(custom_fields);

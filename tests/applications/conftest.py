@@ -12,12 +12,10 @@ DIAGNOSTICS = pytest.StashKey[dict[str, Callable[[], str]]]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--long", action="store_true", help="also run the tests that are marked long")
-    parser.addoption("--part", default="1/1", metavar="I/N", help="run one of N parts of the tests")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    index, count = map(int, config.getoption("--part").split("/"))
-    selected = [item for item in items if config.getoption("--long") or not item.get_closest_marker("long")][index - 1 :: count]
+    selected = [item for item in items if config.getoption("--long") or not item.get_closest_marker("long")]
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = selected
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use files::file_tree::archive;
+use files::{Writeback, file_tree::archive};
 use forestay_data_dir::shared_directory;
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::Holder;
@@ -202,6 +202,7 @@ async fn receive(
     bytes_max: u64,
 ) -> Result<String> {
     let (mut hasher, mut bytes, start) = (Sha256::new(), 0, Instant::now());
+    let mut writeback = Writeback::default();
     loop {
         let due = Instant::now().min(start + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)) + CHUNK_TIMEOUT;
         let response = timeout_at(due, responses.next()).await.ok().filter(|_| Instant::now() <= due);
@@ -212,7 +213,7 @@ async fn receive(
             return Err(TooLarge(bytes_max >> 20).into());
         }
         reserve.check(response.chunk.len() as u64)?;
-        out.write_all(&response.chunk).await?;
+        writeback.write_all(out, &response.chunk).await?;
         hasher.update(&response.chunk);
         if !response.sha256.is_empty() {
             ensure!(hasher.finalize()[..] == response.sha256[..], "the archive was damaged in transit");

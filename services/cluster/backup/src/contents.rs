@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use apiserver_storage::SecretsKeys;
+use files::Writeback;
 use forestay_data_dir::shared_directory;
 use forestay_machine::local_machine::LocalMachine;
 use forestay_pki::certificates::{Holder, keyring_in};
@@ -102,13 +103,14 @@ pub(crate) async fn download(local: &LocalMachine, file: &File, reserve: &Reserv
     let asked = tokio::time::timeout(CHUNK_TIMEOUT, master.snapshot(SnapshotRequest {})).await;
     let mut chunks = asked.context("the master did not respond in time")??.into_inner();
     let (mut revision, mut remaining, start) = (0, 1, std::time::Instant::now());
+    let mut writeback = Writeback::default();
     while let Some(chunk) = tokio::time::timeout(CHUNK_TIMEOUT, chunks.message())
         .await
         .context("the master stopped sending the snapshot")??
     {
         ensure!(start.elapsed() < SNAPSHOT_TIMEOUT, "the master is sending the snapshot too slowly");
         reserve.check(chunk.remaining_bytes.saturating_add(chunk.piece.len() as u64))?;
-        file.write_all(&chunk.piece).await?;
+        writeback.write_all(&mut file, &chunk.piece).await?;
         (revision, remaining) = (chunk.revision, chunk.remaining_bytes);
     }
     ensure!(remaining == 0, "the snapshot is truncated: {remaining} bytes are missing");

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use files::Writeback;
 use forestay_data_dir::{
     control::{self, ExportAnswer},
     master_state::has_store,
@@ -186,7 +187,7 @@ async fn copy_store(
     if local.servers.is_empty() && has_store(&local.data_dir) {
         match control::request_export(&local.data_dir)? {
             ExportAnswer::Snapshot { revision, file: mut sent } => {
-                io::copy(&mut sent, file)?;
+                io::copy(&mut sent, &mut Writeback::writer(file))?;
                 return Ok((Source::MasterWithoutQuorum, revision));
             }
             ExportAnswer::NoStore if !StoppedMember::is_in_use(&store) => {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use files::Writeback;
 use forestay_data_dir::shared_directory::{self, TEXT_BYTES_MAX};
 use sha2::{Digest, Sha256};
 use tracing::{info, warn};
@@ -176,7 +177,7 @@ impl Remote {
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if wanted.contains(&name) {
                 reserve.check(entry.size())?;
-                io::copy(&mut entry, &mut File::create_new(folder.join(&name))?)?;
+                io::copy(&mut entry, &mut Writeback::writer(&File::create_new(folder.join(&name))?))?;
                 wanted.retain(|other| *other != name);
             }
         }

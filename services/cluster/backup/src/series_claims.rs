@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use files::Writeback;
 use forestay_data_dir::shared_directory::{self, PrivateDirectory};
 use forestay_pki::certificates::Holder;
 use tracing::warn;
@@ -117,7 +118,7 @@ fn link_or_copy(directory: &Path, name: &str, to: &Path, reserve: &Reserve) -> R
     let source = shared_directory::open(&directory.join(name))?;
     let bytes = source.metadata()?.len();
     reserve.check(bytes)?;
-    let mut target = File::create_new(to)?;
-    io::copy(&mut source.take(bytes), &mut target)?;
+    let target = File::create_new(to)?;
+    io::copy(&mut source.take(bytes), &mut Writeback::writer(&target))?;
     Ok(target.sync_all()?)
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, io, path::PathBuf};
 
 use bytes::Bytes;
-use files::Draft;
+use files::{Draft, Writeback};
 use futures::{Stream, StreamExt, stream::BoxStream};
 use kubelet_host::machine_info::DiskSpace;
 use proto::forestay::node::v1::ImageArchive;
@@ -54,14 +54,14 @@ impl Archives {
     ) -> (ImageArchive, io::Result<Draft>) {
         let mut target =
             self.draft().and_then(|mut draft| Ok((tokio::fs::File::from_std(draft.file().try_clone()?), draft)));
-        let (mut hash, mut size_bytes) = (Sha256::new(), 0);
+        let (mut hash, mut size_bytes, mut writeback) = (Sha256::new(), 0, Writeback::default());
         while let Some(chunk) = content.next().await {
             hash.update(&chunk);
             size_bytes += chunk.len() as u64;
             if size_bytes > bytes_max {
                 target = Err(io::ErrorKind::StorageFull.into());
             } else if let Ok((file, _)) = &mut target
-                && let Err(error) = file.write_all(&chunk).await
+                && let Err(error) = writeback.write_all(file, &chunk).await
             {
                 target = Err(error);
             }

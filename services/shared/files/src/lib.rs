@@ -6,5 +6,7 @@ mod atomic;
 pub mod disk_use;
 #[cfg(target_os = "linux")]
 pub mod file_tree;
+mod writeback;
 
 pub use atomic::{Draft, Durability, draft_path, sync_directory, sync_parent, write};
+pub use writeback::Writeback;

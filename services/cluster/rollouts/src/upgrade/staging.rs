@@ -4,7 +4,7 @@ use std::{env::consts::ARCH, fs::File, io, path::Path, process::Stdio, time::Dur
 
 use anyhow::{Context, Result, bail, ensure};
 use build_files::PublicKeys;
-use files::{Draft, Durability};
+use files::{Draft, Durability, Writeback};
 use forestay_data_dir::builds::{self, Builds};
 use objects::volume::Layout;
 use process_runtime::permissions;
@@ -86,7 +86,7 @@ pub fn unpack(builds: &Builds, build: &Build) -> Result<()> {
     permissions::create_private_dir(program.parent().unwrap_or(&builds.root))?;
     let mut draft = Draft::create_unique(&program, 0o700)?;
     privilege::protect(draft.file())?;
-    let found = build_files::unpack(&mut File::open(&file)?, draft.file())?;
+    let found = build_files::unpack(&mut File::open(&file)?, &mut Writeback::writer(draft.file()))?;
     ensure!(found.digest.sha256 == build.program_sha256, "the build's binary does not match the announced digest");
     draft.commit(Durability::Intact)?;
     // Up to the data directory.

@@ -3,7 +3,7 @@
 use std::{io, path::Path, time::Duration};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use files::{Draft, Durability};
+use files::{Draft, Durability, Writeback};
 use forestay_data_dir::builds::Builds;
 use futures::{
     Stream, StreamExt,
@@ -42,13 +42,13 @@ pub async fn receive(builds: &Builds, build: &Build, mut pieces: Pieces) -> Resu
     let path = builds.file(&build.file_sha256);
     let mut draft = Draft::create_unique(&path, 0o600).with_context(|| format!("cannot create {}", path.display()))?;
     let mut file = File::from_std(draft.file().try_clone()?);
-    let (mut hash, mut bytes) = (digest::Context::new(&digest::SHA256), 0);
+    let (mut hash, mut bytes, mut writeback) = (digest::Context::new(&digest::SHA256), 0, Writeback::default());
     while let Some(piece) = tokio::time::timeout(PIECE_TIMEOUT, pieces.next()).await.context("the transfer stalled")? {
         let piece = piece.map_err(|status| anyhow!("{}", status.message()))?;
         bytes += piece.len() as u64;
         ensure!(bytes <= build.file_bytes, "the file is larger than the expected {} bytes", build.file_bytes);
         hash.update(&piece);
-        file.write_all(&piece).await?;
+        writeback.write_all(&mut file, &piece).await?;
     }
     let sha256 = hex::encode(hash.finish());
     ensure!(

@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use files::file_tree;
+use files::{Writeback, file_tree};
 use objects::volume::moves::Stage;
 use proto::forestay::node::v1::{VolumeBlock, VolumeChange, VolumeEntry, volume_change::Change};
 use rustix::{
@@ -40,6 +40,7 @@ pub struct Receiver {
     current: PathBuf,
     /// Opened first, because `syncfs` may omit write errors that precede its descriptor.
     disk: File,
+    writeback: Writeback,
     /// Whether a file could give privileges to the host's users.
     has_privileged_files: bool,
 }
@@ -67,7 +68,8 @@ impl Receiver {
         }
         // trusted: a private directory, created above
         let disk = File::open(&staging)?;
-        Ok(Self { root: root.to_owned(), current: staging.join(TREE), disk, staging, has_privileged_files: false })
+        let (current, writeback) = (staging.join(TREE), Writeback::default());
+        Ok(Self { root: root.to_owned(), current, disk, writeback, staging, has_privileged_files: false })
     }
 
     pub fn write(&mut self, changes: Vec<VolumeChange>) -> Result<()> {
@@ -122,11 +124,17 @@ impl Receiver {
         File::options().write(true).create(true).truncate(false).open(self.file(number))
     }
 
+    fn write_block(&mut self, block: &VolumeBlock) -> io::Result<()> {
+        let file = self.open(block.file)?;
+        Self::write_pages(&file, block)?;
+        self.writeback.count(&file, block.data.len())
+    }
+
     /// Pages of zeros become holes.
-    fn write_block(&self, block: &VolumeBlock) -> io::Result<()> {
-        let (file, mut offset) = (self.open(block.file)?, block.offset);
+    fn write_pages(file: &File, block: &VolumeBlock) -> io::Result<()> {
+        let mut offset = block.offset;
         if block.replaces {
-            match fallocate(&file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, BLOCK_BYTES) {
+            match fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, BLOCK_BYTES) {
                 Err(Errno::NOTSUP) => file.write_all_at(&vec![0; BLOCK_BYTES as usize], offset)?,
                 punched => punched?,
             }

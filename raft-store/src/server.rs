@@ -212,7 +212,9 @@ impl MemberGuard {
     fn admit(&self, headers: &HeaderMap) -> Result<(), EtcdError> {
         self.member.check_not_corrupt()?;
         if wants_leader(headers) && self.member.raft_node().leader().is_none() {
-            return Err(EtcdError::NoLeader);
+            // A stopping member has no leader either, but etcd's clients end their watches on that error.
+            let is_stopping = self.member.until_shutdown().is_triggered();
+            return Err(if is_stopping { EtcdError::Stopped } else { EtcdError::NoLeader });
         }
         Ok(())
     }
@@ -226,4 +228,21 @@ fn wants_leader(headers: &HeaderMap) -> bool {
 /// The error for parts of etcd's API that are not implemented.
 fn unimplemented(what: &str) -> Status {
     Status::unimplemented(format!("etcdserver: {what} is not served by this store"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Engine, Options};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_stopping_member_does_not_report_a_missing_leader() {
+        let member = Member::start(Options { engine: Engine::Memory, ..Options::default() }).await.unwrap();
+        let headers = HeaderMap::from_iter([("hasleader".parse().unwrap(), "true".parse().unwrap())]);
+        let guard = MemberGuard { member: member.clone() };
+        assert_eq!(guard.admit(&headers), Ok(()));
+        member.shutdown().await.unwrap();
+        eventually::eventually("the request is refused", async || guard.admit(&headers).is_err()).await;
+        assert_eq!(guard.admit(&headers), Err(EtcdError::Stopped));
+    }
 }

@@ -153,6 +153,20 @@ def test_purge_is_a_separate_operation(ns: Namespace) -> None:
         assert statuses(ns, "app") == ["superseded", status]
 
 
+def test_reinstall_includes_the_record_that_it_superseded(ns: Namespace) -> None:
+    ns.helm("install", "app", CHART)
+    ns.helm("uninstall", "app", "--keep-history")
+    ns.helm("upgrade", "--install", "app", CHART)
+    ns.stay("undo", "helm/app", "--yes")
+    assert statuses(ns, "app") == ["uninstalled"]
+    changes = ns.stay("history", "-o", "json").json()["changes"]
+    ns.stay("undo", str(max(one["revision"] for one in changes if one.get("undo"))), "--yes")
+    assert statuses(ns, "app") == ["superseded", "deployed"]
+    for status in ("uninstalled", "deployed"):
+        ns.stay("undo", "helm/app", "--yes")
+        assert statuses(ns, "app") == [status]
+
+
 def test_undo_returns_fields_to_their_manager_and_warns_of_gitops(ns: Namespace) -> None:
     def sync(color: str) -> None:
         tracking = {"argocd.argoproj.io/tracking-id": f"shop:/ConfigMap:{ns.name}/tracked"}

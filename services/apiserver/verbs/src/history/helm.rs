@@ -120,7 +120,12 @@ impl Grouping {
         let (in_effect, removed) =
             (self.by_release.entry(tag.release).or_default(), self.removed.entry(tag.release).or_default());
         let operations = &self.operations;
-        if tag.role == Role::Restored && in_effect.pop_if(|last| operations[*last].is_uninstall()).is_some() {
+        // After `--keep-history`, a record with a higher revision belongs to a later operation.
+        let removed_it = |last: &mut usize| {
+            operations[*last].is_uninstall()
+                && release_record(&row.object) <= release_record(&operations[*last].begin.object)
+        };
+        if tag.role == Role::Restored && in_effect.pop_if(removed_it).is_some() {
             removed.clear();
             self.reinstalled.insert(tag.release, row.revision);
             return;
@@ -223,6 +228,12 @@ mod tests {
     #[test]
     fn operation_survives_a_reconnect_and_excludes_other_users() {
         assert_eq!(members("upgrade.a.f.1 member.a.e.2 hook.0.e.2 hook.0.f.3 succeeded.a.f.3"), [[1, 4, 5]]);
+    }
+
+    #[test]
+    fn restoring_a_reinstall_leaves_the_uninstall_in_effect() {
+        let writes = "install.a.f.1:1 uninstall.a.f.2:1 install.a.f.3:2 removed.a.f.4:2 restored.a.f.4:2";
+        assert_eq!(Vec::from_iter(grouped(writes).iter().map(|one| one.is_in_effect)), [true; 3]);
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub enum Role {
     Member,
     /// Hooks do not name their release.
     Hook,
-    /// A namespace or definition that Helm creates before the release record.
+    /// A write before the release record of an install: a namespace, a definition, or the record that it supersedes.
     Preparation,
     /// The deletion of an old release record: before an upgrade, or during an uninstall.
     Pruned,
@@ -85,6 +85,7 @@ fn role_of_record(statuses: [Option<&str>; 2], is_helm: bool) -> Option<Role> {
         (true, [None, Some("pending-install")]) => Role::Install,
         (true, [None, Some("pending-upgrade")]) => Role::Upgrade,
         (true, [None, Some("pending-rollback")]) => Role::Rollback,
+        (true, [Some("uninstalled"), Some("superseded")]) => Role::Preparation,
         (true, [_, Some("uninstalling")]) => Role::Uninstall,
         (true, [_, Some("deployed" | "uninstalled")] | [Some("uninstalling"), None]) => Role::Succeeded,
         (true, [_, Some("failed")]) => Role::Failed,

@@ -1,8 +1,15 @@
 //! A node with real pods changes its address.
 
-use std::{future::ready, net::Ipv4Addr, time::Instant};
+use std::{
+    future::ready,
+    net::Ipv4Addr,
+    time::{Duration, Instant, SystemTime},
+};
 
-use proto::k8s::core::v1::{ExecAction, Node, Pod, Probe, ProbeHandler};
+use proto::k8s::{
+    coordination::v1::Lease,
+    core::v1::{ExecAction, Node, Pod, Probe, ProbeHandler},
+};
 use tests::{
     cluster::binary,
     eventually,
@@ -52,6 +59,12 @@ fn pods_run_on_and_are_reached_when_their_node_changes_its_address() {
         cluster.ready("host", 1).await;
         let before = what_a_restart_changes(&cluster).await;
 
+        // The worst moment: the renewal is sent on a dead connection, and fast failover then probes the old address.
+        eventually("the node is about to renew its Lease", || async {
+            let renewed = cluster.client.get::<Lease>("kube-node-lease", "w1").await.ok()?.spec?.renew_time?;
+            (SystemTime::from(renewed).elapsed().ok()? >= Duration::from_millis(9600)).then_some(())
+        })
+        .await;
         cluster.testbed.machine_mut("w1").renumber(Ipv4Addr::new(10, 88, 0, 42));
         let changed_at = Instant::now();
         eventually("the pod has its host's new address", || async {

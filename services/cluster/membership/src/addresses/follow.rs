@@ -99,6 +99,11 @@ impl OwnAddress {
                     Self::Detected(best) => network.successor(&ranges, best.as_ref()).filter(|next| *next != own),
                 };
                 (looks, candidate) = (if next == candidate { looks + 1 } else { 1 }, next);
+                // A Lease renewal that hangs until the move would be too late for fast failover, which probes the lost address.
+                let is_replaced = now_lost.is_some() && next.is_some() && !own.is_loopback();
+                if is_replaced && looks == 1 && matches!(kind, ProcessKind::Node(_)) {
+                    connections::end_at(&[own]);
+                }
                 if let Some(next) = next.filter(|_| looks >= STEADY_LOOKS) {
                     // Listeners and routes are made for the families that the machine had at the start.
                     if matches!(kind, ProcessKind::Supervisor) || Family::of(next) != Family::of(own) {

@@ -110,7 +110,7 @@ async fn a_snapshot_of_etcd_is_restored_with_history_leases_and_users() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_a_killed_etcd_is_restored_with_the_writes_that_only_its_log_has() {
     for (program, _) in etcds() {
-        let mut rng = Dice::new(test_seeds::seed(SEED + 1));
+        let mut rng = Dice::without_negative_leases(test_seeds::seed(SEED + 1));
         let (etcd, theirs, unused, folder) = filled(&program, &mut rng).await;
         unused.shutdown().await.unwrap();
         let ann = Client(theirs, None).log_in("ann", "ann").await.unwrap();
@@ -134,7 +134,7 @@ async fn the_directory_of_a_killed_etcd_is_restored_with_the_writes_that_only_it
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_goes_on_from_an_export() {
     for (program, _) in etcds() {
-        let mut rng = Dice::new(test_seeds::seed(SEED + 2));
+        let mut rng = Dice::without_negative_leases(test_seeds::seed(SEED + 2));
         let (_, _, member, folder) = filled(&program, &mut rng).await;
         let (dir, file) = (folder.path().join("store"), folder.path().join("export"));
         assert!(raft_store(&["export", "--to"], &[&file, &dir]).unwrap_err().contains("in use by another process"));

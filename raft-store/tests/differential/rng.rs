@@ -32,11 +32,17 @@ pub struct Dice {
     pub revision: i64,
     /// The last compacted revision.
     pub compacted: i64,
+    rare_lease_id: i64,
 }
 
 impl Dice {
     pub fn new(seed: u64) -> Dice {
-        Dice { rng: StdRng::seed_from_u64(seed), revision: 1, compacted: 0 }
+        Dice { rng: StdRng::seed_from_u64(seed), revision: 1, compacted: 0, rare_lease_id: -3 }
+    }
+
+    /// For an etcd that opens existing data: 3.4 and 3.5 do not load leases with negative IDs (etcd issue 12535).
+    pub fn without_negative_leases(seed: u64) -> Dice {
+        Dice { rare_lease_id: 7, ..Dice::new(seed) }
     }
 
     fn one_in(&mut self, sides: u32) -> bool {
@@ -241,7 +247,7 @@ impl Dice {
     }
 
     fn lease_id(&mut self) -> i64 {
-        if self.one_in(10) { -3 } else { self.rng.random_range(1..7) }
+        if self.one_in(10) { self.rare_lease_id } else { self.rng.random_range(1..7) }
     }
 }
 

@@ -121,8 +121,9 @@ impl Kernel {
                 );
                 command
                     .args(["qemu-system-x86_64", "-machine", "pc", "-cpu", "Nehalem"])
-                    // Unbounded, the translated code takes a gigabyte.
-                    .args(["-accel", "tcg,thread=multi,tb-size=128", "-smp", "2", "-m", "768"])
+                    // Unbounded, the translated code takes a gigabyte. With a thread for each CPU, QEMU 7.2 can keep
+                    // running a breakpoint that Linux has removed while patching its own code, and the guest hangs.
+                    .args(["-accel", "tcg,thread=single,tb-size=128", "-smp", "2", "-m", "768"])
                     .args(["-nodefaults", "-no-reboot", "-display", "none"])
                     .args(["-kernel", kernel, "-initrd", &initramfs, "-append", &boot])
                     .args(["-serial", &format!("file:{console}"), "-serial", "stdio"]);

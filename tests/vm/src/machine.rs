@@ -325,8 +325,11 @@ impl Machine {
         match self.image.accelerator {
             Accelerator::Kvm => command.args(["-accel", "kvm", "-cpu", "host"]),
             // With less room for translated code, a machine with Docker translates the same again and again. Emulating wider
-            // vector instructions is slower. QEMU 7.2 crashes Linux 6.12 after `cmpxchg16b`.
-            Accelerator::Emulation => command.args(["-accel", "tcg,tb-size=768", "-cpu", "Westmere,-cx16"]),
+            // vector instructions is slower. QEMU 7.2 crashes Linux 6.12 after `cmpxchg16b`, and can hang a guest whose CPUs
+            // have separate threads.
+            Accelerator::Emulation => {
+                command.args(["-accel", "tcg,thread=single,tb-size=768", "-cpu", "Westmere,-cx16"])
+            }
         };
         command
             .args(["-smp", &self.hardware.cpus.to_string(), "-m", &self.spec().memory_mb.to_string()])

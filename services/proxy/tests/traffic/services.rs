@@ -448,15 +448,16 @@ fn ipvs_lets_go_of_pods_without_connections() {
         testbed.pods(&["a", "b"]);
         testbed.service("web", VIP, &["a", "b"], |spec| spec.ports[0].node_port = 30080);
         testbed.start().await;
-        let count = || {
-            let is_of_names = |line: &String| line.contains(":0035 ") || line.contains("A9FE0135:");
-            testbed::virtual_services().iter().filter(|line| !is_of_names(line)).count()
+        let has_lines = |count: usize| {
+            let mut lines = testbed::virtual_services();
+            lines.retain(|line| !line.contains(":0035 ") && !line.contains("A9FE0135:"));
+            if lines.len() == count { Ok(()) } else { Err(lines) }
         };
         // Two services, each with two pods.
-        eventually("the kernel has them", || count() == 6);
+        eventually("the kernel has them", || has_lines(6));
         testbed.endpoints("web", &["a"]);
-        eventually("one is gone", || count() == 4);
+        eventually("one is gone", || has_lines(4));
         testbed.endpoints("web", &[]);
-        eventually("all are gone", || count() == 0);
+        eventually("all are gone", || has_lines(0));
     });
 }

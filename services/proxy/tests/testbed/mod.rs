@@ -258,9 +258,10 @@ pub fn state() -> State {
 
 /// The IPVS services of this thread's namespace, with hexadecimal addresses; empty without IPVS.
 pub fn virtual_services() -> Vec<String> {
-    let table = std::fs::read_to_string("/proc/thread-self/net/ip_vs").unwrap_or_default();
-    // Skip the three header lines.
-    table.lines().skip(3).map(str::to_owned).collect()
+    let Ok(table) = std::fs::File::open("/proc/thread-self/net/ip_vs") else { return Vec::new() };
+    // One large read returns the whole table. Between the small first reads of `read_to_string`, Linux skips as many
+    // services as it has passed in other network namespaces. The header has three lines.
+    BufReader::new(table).lines().skip(3).map(Result::unwrap).collect()
 }
 
 /// Whether the kernel has the rules of network policies. Their table alone proves nothing: it is listed for a moment while

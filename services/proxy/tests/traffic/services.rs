@@ -249,6 +249,8 @@ fn clients_inside_of_the_cluster_reach_all_pods_by_an_external_address() {
         testbed.start().await;
         eventually("the service answers", || ask("10.96.0.20:80").is_ok());
         eventually("both pods answer", || answers(20, "10.96.0.20:80").len() == 2);
+        // With IPVS, an external address gets its route after the cluster IP works.
+        eventually("the external address answers", || testbed.pod(OUTSIDE).run(|| ask("192.0.2.7:80").is_ok()));
         let pods = |client: &str| testbed.pod(client).run(|| answers(20, "192.0.2.7:80")).len();
         assert_eq!([pods(OUTSIDE), pods("client"), answers(20, "192.0.2.7:80").len()], [1, 2, 2]);
 

@@ -42,7 +42,9 @@ pub fn victims(all: &[Candidate], shortfall: Shortfall) -> Vec<usize> {
     }
     // Unrouted connections belong to all sites, and under load they can seem idle while their request waits to be read.
     let mean = unrouted.values().sum::<u64>() / unrouted.len().max(1) as u64;
-    let is_small_visitor = |holder: &Holder| holder.namespace.is_empty() && unrouted[&holder.client] < mean / 2;
+    let is_small_visitor = |holder: &Holder| {
+        holder.namespace.is_empty() && (held[""] <= shortfall.share || unrouted[&holder.client] < mean / 2)
+    };
     let (mut inactive, mut idle, mut active) = (Vec::new(), Vec::new(), Vec::new());
     for (index, Candidate { holder, state, .. }) in all.iter().enumerate() {
         match state {
@@ -102,6 +104,15 @@ mod tests {
         let shortfall = Shortfall { scarce: 30, critical: 10, share: 20 };
         assert_eq!(victims(&[1, 2, 2, 2, 2, 2].map(waiting), shortfall), [1, 2, 3]);
         assert_eq!(victims(&[1, 2, 3, 4, 5, 6].map(waiting), shortfall), [0, 1, 2]);
+    }
+
+    #[test]
+    fn routed_requests_of_one_client_do_not_evict_a_waiting_visitor() {
+        let now = Instant::now();
+        let candidate = |holder, state| Candidate { holder, bytes: 10, progress: now, state };
+        let flood = || candidate(Holder::new("large".into(), "web".into(), [192, 0, 2, 2].into()), State::Active);
+        let all = [candidate(Holder::unrouted([192, 0, 2, 1].into()), State::Idle), flood(), flood(), flood()];
+        assert_eq!(victims(&all, Shortfall { scarce: 30, critical: 10, share: 20 }), [3]);
     }
 
     #[test]

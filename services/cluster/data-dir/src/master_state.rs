@@ -37,6 +37,7 @@ const FILES: &[&str] = &[
     "joined",
     "known-masters",
     "known-stores",
+    "known-unlisted-masters",
     "known-witness",
     "moved-masters",
     "old-masters",

@@ -1,12 +1,15 @@
 //! The masters that a node uses: those of `--server`, and those that the cluster lists.
 //!
+//! The cluster lists only masters that are running, so all of those can fail before the node hears of one that has
+//! returned. The node therefore also asks the masters that were listed earlier for the current list.
+//!
 //! Masters from before a recovery or restore have valid certificates, and two of them a quorum. A node that has seen
 //! the recovered cluster therefore uses a master only once it has answered with a revision of that cluster.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::Result;
@@ -20,7 +23,6 @@ use process_runtime::{
     tls::{Servers, authority, endpoints, write_private},
 };
 use proto::k8s::core::v1::Endpoints;
-use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::{
@@ -30,9 +32,11 @@ use crate::{
 
 /// File of a node whose cluster was recovered: the highest revision seen, then the masters that have reached it.
 const TRUSTED_MASTERS: &str = "trusted-masters";
+/// File of the masters that are no longer listed.
+const UNLISTED_MASTERS: &str = "known-unlisted-masters";
 /// A master that is down must not delay the start of a node for long.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often to ask listed masters that are not trusted yet.
+/// How often to ask listed masters that are not trusted yet, and unlisted ones while the watch is down.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often to ask masters that are no longer listed. Old masters do not list the one that was recovered.
 const UNLISTED_PROBE_INTERVAL: Duration = Duration::from_secs(30);
@@ -74,6 +78,13 @@ impl Trust {
     }
 }
 
+/// The result of a consistent list, which only a master with a quorum returns.
+struct Answer {
+    master: Master,
+    revision: i64,
+    listed: Option<Vec<Master>>,
+}
+
 /// Creates a client of a single master.
 pub type Connect = Box<dyn Fn(Servers) -> Result<Client> + Send + Sync>;
 
@@ -100,7 +111,9 @@ impl KnownMasters {
         let trusted = read(&directories.root.join(TRUSTED_MASTERS));
         let revision = trusted.lines().next().and_then(|line| line.parse().ok()).unwrap_or_default();
         let trust = Trust { revision, masters: masters_in(trusted.lines().skip(1)) };
-        let (servers, unlisted, reported) = (Servers::default(), Vec::new(), Vec::new());
+        let mut unlisted = masters_in(read(&directories.root.join(UNLISTED_MASTERS)).lines());
+        unlisted.retain(|master| !listed.contains(master));
+        let (servers, reported) = (Servers::default(), Vec::new());
         let known = Self { servers, directories, connect, given, listed, unlisted, trust, reported };
         known.publish();
         known
@@ -113,7 +126,8 @@ impl KnownMasters {
     /// Looks for a recovery that has happened while this node was stopped. To be called before any other request.
     pub async fn check(&mut self) {
         if self.listed.len() > 1 || self.trust.revision > 0 {
-            self.probe(self.all()).await;
+            // Without the unlisted masters: one that was removed would delay every start.
+            self.probe(merge_masters(&self.listed, self.trust.masters.iter().cloned())).await;
         }
     }
 
@@ -125,20 +139,29 @@ impl KnownMasters {
         let (mut changes, endpoints) = (reflector.changes(), reflector.cache::<Endpoints>());
         let following = async {
             let mut unlisted_due = Instant::now();
+            // The revision at which the watch was when a probe returned a newer list.
+            let mut outdated = None;
             loop {
+                let now = Instant::now();
+                let is_watching = reflector.is_synced() && reflector.current_since() < now;
                 let revision = i64::try_from(reflector.revision()).unwrap_or_default();
                 // Until the watch delivers the endpoints, the saved list applies. An old master's list never does.
                 let listed = endpoints.get(NAMESPACE, API_SERVICE);
                 let listed = listed.filter(|_| !revisions::is_replaced(revision, self.trust.revision));
+                let listed = listed.filter(|_| outdated != Some(revision));
                 let has_changed = self.set_listed_and_moved(listed.map(|listed| addresses_in(&listed)));
                 let mut asked: Vec<_> = self.listed.iter().filter(|it| !self.trust.includes(it)).cloned().collect();
                 if has_changed || self.trust.is_contradicted_by(revision) {
                     asked = self.all();
-                } else if unlisted_due <= Instant::now() {
-                    unlisted_due = Instant::now() + UNLISTED_PROBE_INTERVAL;
+                } else if !is_watching || unlisted_due <= now {
+                    unlisted_due = now + UNLISTED_PROBE_INTERVAL;
                     asked.extend(self.unlisted.iter().cloned());
                 }
-                self.probe(asked).await;
+                let newest = self.probe(asked).await.filter(|answer| answer.revision > revision);
+                if let Some(listed) = newest.and_then(|answer| answer.listed) {
+                    outdated = Some(revision);
+                    self.set_listed_and_moved(Some(listed));
+                }
                 if matches!(tokio::time::timeout_at(tick::deadline(PROBE_INTERVAL), changes.recv()).await, Ok(None)) {
                     break;
                 }
@@ -186,16 +209,18 @@ impl KnownMasters {
         has_changed
     }
 
-    async fn probe(&mut self, masters: Vec<Master>) {
+    /// Returns the newest answer of a trusted master.
+    async fn probe(&mut self, masters: Vec<Master>) -> Option<Answer> {
         if masters.is_empty() {
-            return;
+            return None;
         }
-        let answers = join_all(masters.into_iter().map(|master| revision_of(&self.connect, master))).await;
-        let answers: Vec<(Master, i64)> = answers.into_iter().flatten().collect();
-        self.trust.update(&answers);
+        let answers = join_all(masters.into_iter().map(|master| ask(&self.connect, master))).await;
+        let answers: Vec<Answer> = answers.into_iter().flatten().collect();
+        let revisions: Vec<_> = answers.iter().map(|answer| (answer.master.clone(), answer.revision)).collect();
+        self.trust.update(&revisions);
         self.publish();
         self.save();
-        for (master, revision) in answers {
+        for (master, revision) in revisions {
             if !self.trust.includes(&master) && !self.reported.contains(&master) {
                 warn!(
                     master = authority(&master.0, master.1),
@@ -207,6 +232,7 @@ impl KnownMasters {
                 self.reported.push(master);
             }
         }
+        answers.into_iter().filter(|answer| self.trust.includes(&answer.master)).max_by_key(|answer| answer.revision)
     }
 
     /// The masters to use: the listed ones that are trusted, or else all that are.
@@ -230,6 +256,9 @@ impl KnownMasters {
         let files = [
             (self.trust.revision > 0)
                 .then(|| (self.trust_file(), format!("{}\n{}", self.trust.revision, lines_of(&self.trust.masters)))),
+            // Before the usable ones, so that a crash between the two files cannot lose a master that has just left.
+            (!self.unlisted.is_empty())
+                .then(|| (self.directories.root.join(UNLISTED_MASTERS), lines_of(&self.unlisted))),
             (!usable.is_empty()).then(|| (self.directories.known_masters(), lines_of(&usable))),
         ];
         for (path, text) in files.into_iter().flatten() {
@@ -246,13 +275,13 @@ fn api_service() -> Selection {
     Selection { fields: format!("metadata.name={API_SERVICE}"), ..Selection::default() }
 }
 
-/// The revision of a consistent list, which only a master with a quorum answers.
-async fn revision_of(connect: &Connect, master: Master) -> Option<(Master, i64)> {
+async fn ask(connect: &Connect, master: Master) -> Option<Answer> {
     let only = Servers::default();
     only.set(vec![master.clone()]);
     let client = connect(only).ok()?;
     let listed = tokio::time::timeout(PROBE_TIMEOUT, client.list::<Endpoints>(NAMESPACE, api_service())).await;
-    Some((master, i64::try_from(listed.ok()?.ok()?.1).ok()?))
+    let (found, revision) = listed.ok()?.ok()?;
+    Some(Answer { master, revision: i64::try_from(revision).ok()?, listed: found.first().map(addresses_in) })
 }
 
 /// Empty where the file is missing or unreadable: that must not keep the node from starting.
@@ -278,6 +307,10 @@ fn lines_of(masters: &[Master]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Arc, OnceLock};
+
+    use anyhow::Context;
+    use client_testing::fake::FakeApi;
     use jiff::Timestamp;
     use proto::{
         Kind,
@@ -300,25 +333,99 @@ mod tests {
         known.save();
     }
 
+    fn list_of(masters: &[Master]) -> Endpoints {
+        let address = |master: &Master| EndpointAddress { ip: master.0.clone(), ..EndpointAddress::default() };
+        let (addresses, port) =
+            (masters.iter().map(address).collect(), EndpointPort { port: 6443, ..Default::default() });
+        let subset = EndpointSubset { addresses, ports: vec![port], ..EndpointSubset::default() };
+        let mut listed = Endpoints { subsets: vec![subset], ..Endpoints::default() };
+        (listed.meta_mut().namespace, listed.meta_mut().name) = (NAMESPACE.to_owned(), API_SERVICE.to_owned());
+        listed
+    }
+
+    async fn until_used(servers: &Servers, expected: &[Master]) {
+        let used = async {
+            loop {
+                let changed = servers.changed();
+                if servers.admitted() == expected {
+                    break;
+                }
+                changed.await;
+            }
+        };
+        // Shorter than UNLISTED_PROBE_INTERVAL.
+        let outcome = tokio::time::timeout(Duration::from_secs(25), used).await;
+        assert!(outcome.is_ok(), "the node uses {:?} instead of {expected:?}", servers.admitted());
+    }
+
+    /// Only master 2 answers probes, once `client` is set.
+    fn load_with_master_2(folder: &Path, client: Arc<OnceLock<Client>>) -> KnownMasters {
+        let connect = move |servers: Servers| {
+            client.get().filter(|_| servers.all() == [master(2)]).cloned().context("the master is down")
+        };
+        KnownMasters::load(Directories::below(folder), Vec::new(), Box::new(connect))
+    }
+
+    #[tokio::test]
+    async fn a_node_finds_a_returned_master_when_the_only_listed_one_fails() {
+        let ((first, on_first), (second, on_second)) = (FakeApi::start().await, FakeApi::start().await);
+        let (folder, shutdown) = (tempfile::tempdir().unwrap(), Shutdown::new());
+        let returned = Arc::new(OnceLock::new());
+        let known = load_with_master_2(folder.path(), returned.clone());
+        let servers = known.servers();
+        let following = tokio::spawn(known.follow(first, shutdown.clone()));
+        on_first.put(&list_of(&[master(1), master(2)]));
+        until_used(&servers, &[master(1), master(2)]).await;
+        on_first.put(&list_of(&[master(1)]));
+        until_used(&servers, &[master(1)]).await;
+
+        on_first.set_unreadable(&["endpoints"]);
+        returned.get_or_init(|| second);
+        while on_second.revision() <= on_first.revision() {
+            on_second.put(&list_of(&[master(3)]));
+            on_second.put(&list_of(&[master(2)]));
+        }
+        until_used(&servers, &[master(2)]).await;
+
+        // The watch decides again once it has resumed.
+        on_first.set_unreadable(&[]);
+        while on_first.revision() <= on_second.revision() {
+            on_first.put(&list_of(&[master(4)]));
+            on_first.put(&list_of(&[master(2), master(3)]));
+        }
+        until_used(&servers, &[master(2), master(3)]).await;
+        shutdown.trigger();
+        following.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_restarted_node_finds_a_master_that_was_unlisted_when_the_node_stopped() {
+        let ((first, on_first), (second, on_second)) = (FakeApi::start().await, FakeApi::start().await);
+        let (folder, shutdown) = (tempfile::tempdir().unwrap(), Shutdown::new());
+        let mut before = load(folder.path(), &[]);
+        before.set_listed(vec![master(1), master(2)]);
+        before.set_listed(vec![master(1)]);
+        on_first.set_unreadable(&["endpoints"]);
+        on_second.put(&list_of(&[master(2)]));
+
+        let known = load_with_master_2(folder.path(), Arc::new(second.into()));
+        let servers = known.servers();
+        assert_eq!(servers.admitted(), [master(1)]);
+        let following = tokio::spawn(known.follow(first, shutdown.clone()));
+        until_used(&servers, &[master(2)]).await;
+        shutdown.trigger();
+        following.await.unwrap();
+    }
+
     #[tokio::test]
     async fn a_node_learns_of_a_master_that_joins_later_and_knows_it_after_a_restart() {
-        let (client, _fake) = client_testing::fake::FakeApi::start().await;
+        let (client, _fake) = FakeApi::start().await;
         let (folder, shutdown) = (tempfile::tempdir().unwrap(), Shutdown::new());
         let known = load(folder.path(), &[master(1)]);
         let servers = known.servers();
         let learning = tokio::spawn(known.follow(client.clone(), shutdown.clone()));
-        let address = EndpointAddress { ip: master(2).0, ..EndpointAddress::default() };
-        let port = EndpointPort { port: 6443, ..EndpointPort::default() };
-        let subset = EndpointSubset { addresses: vec![address], ports: vec![port], ..EndpointSubset::default() };
-        let mut listed = Endpoints { subsets: vec![subset], ..Endpoints::default() };
-        (listed.meta_mut().namespace, listed.meta_mut().name) = (NAMESPACE.to_owned(), API_SERVICE.to_owned());
-        client.create(&listed).await.unwrap();
-        let learned = async {
-            while servers.admitted().len() < 2 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), learned).await.expect("the node learns of it");
+        client.create(&list_of(&[master(2)])).await.unwrap();
+        until_used(&servers, &[master(1), master(2)]).await;
         shutdown.trigger();
         learning.await.unwrap();
         assert_eq!(load(folder.path(), &[]).servers().admitted(), [master(1), master(2)]);

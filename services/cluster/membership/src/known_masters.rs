@@ -32,7 +32,7 @@ use crate::{
 
 /// File of a node whose cluster was recovered: the highest revision seen, then the masters that have reached it.
 const TRUSTED_MASTERS: &str = "trusted-masters";
-/// File of the masters that are no longer listed.
+/// File of the masters that are no longer listed. A restarted node uses it only until it has reached the cluster.
 const UNLISTED_MASTERS: &str = "known-unlisted-masters";
 /// A master that is down must not delay the start of a node for long.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -141,9 +141,15 @@ impl KnownMasters {
             let mut unlisted_due = Instant::now();
             // The revision at which the watch was when a probe returned a newer list.
             let mut outdated = None;
+            let mut saved_unlisted = self.unlisted.clone();
             loop {
                 let now = Instant::now();
                 let is_watching = reflector.is_synced() && reflector.current_since() < now;
+                if is_watching {
+                    // A removed master's machine may be reused to try out a backup, which would look like a recovery.
+                    let forgotten = std::mem::take(&mut saved_unlisted);
+                    self.unlisted.retain(|master| !forgotten.contains(master));
+                }
                 let revision = i64::try_from(reflector.revision()).unwrap_or_default();
                 // Until the watch delivers the endpoints, the saved list applies. An old master's list never does.
                 let listed = endpoints.get(NAMESPACE, API_SERVICE);
@@ -257,12 +263,11 @@ impl KnownMasters {
             (self.trust.revision > 0)
                 .then(|| (self.trust_file(), format!("{}\n{}", self.trust.revision, lines_of(&self.trust.masters)))),
             // Before the usable ones, so that a crash between the two files cannot lose a master that has just left.
-            (!self.unlisted.is_empty())
-                .then(|| (self.directories.root.join(UNLISTED_MASTERS), lines_of(&self.unlisted))),
+            Some((self.directories.root.join(UNLISTED_MASTERS), lines_of(&self.unlisted))),
             (!usable.is_empty()).then(|| (self.directories.known_masters(), lines_of(&usable))),
         ];
         for (path, text) in files.into_iter().flatten() {
-            if fs::read_to_string(&path).ok().as_ref() != Some(&text)
+            if fs::read_to_string(&path).unwrap_or_default() != text
                 && let Err(error) = write_private(&path, &text)
             {
                 warn!(%error, "cannot save the list of masters; an older list will be used after a restart");
@@ -415,6 +420,27 @@ mod tests {
         until_used(&servers, &[master(2)]).await;
         shutdown.trigger();
         following.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_restarted_node_forgets_unlisted_masters_once_it_has_reached_the_cluster() {
+        let (client, fake) = FakeApi::start().await;
+        let (folder, shutdown) = (tempfile::tempdir().unwrap(), Shutdown::new());
+        let mut before = load(folder.path(), &[]);
+        before.set_listed(vec![master(1), master(2)]);
+        before.set_listed(vec![master(1)]);
+        fake.put(&list_of(&[master(1), master(3)]));
+
+        let known = load(folder.path(), &[]);
+        let servers = known.servers();
+        assert_eq!(known.unlisted, [master(2)]);
+        let following = tokio::spawn(known.follow(client, shutdown.clone()));
+        until_used(&servers, &[master(1), master(3)]).await;
+        fake.put(&list_of(&[master(1)]));
+        until_used(&servers, &[master(1)]).await;
+        shutdown.trigger();
+        following.await.unwrap();
+        assert_eq!(load(folder.path(), &[]).unlisted, [master(3)]);
     }
 
     #[tokio::test]

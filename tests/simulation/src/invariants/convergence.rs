@@ -70,14 +70,20 @@ fn is_rolled_out(state: &State, owner: &Stored, rollout: &Rollout) -> bool {
     let is_own =
         |pod: &Pod| owner.kind == Deployment::KIND || objects::meta::is_controlled_by(pod.meta(), &owner.meta.uid);
     pods.retain(|pod| pod::is_live(pod) && is_own(pod));
-    let labels = template(owner).and_then(|template| template.metadata.clone()).unwrap_or_default().labels;
+    let wanted_meta = template(owner).and_then(|template| template.metadata.clone()).unwrap_or_default();
+    let labels = &wanted_meta.labels;
     let is_updated = |pod: &&Pod| {
         labels.iter().all(|(name, value)| pod.meta().labels.get(name) == Some(value))
             || is_adopted_with_the_same_generation(state, pod, owner)
     };
     let ready_nodes = || count(state.all::<Node>().filter(|node| is_ready(node)));
     let wanted = if owner.kind == DaemonSet::KIND { ready_nodes() } else { rollout.replicas };
-    rollout.is_complete(owner.meta.generation) && count(pods.iter()) == wanted && pods.iter().all(is_updated)
+    // The user repairs the template of a Deployment, but not that of a ReplicaSet that it has orphaned.
+    let is_orphan = owner.kind == ReplicaSet::KIND && controller_of(&owner.meta).is_none();
+    let available = if is_orphan && wanted_meta.annotations.contains_key(NEVER_READY) { 0 } else { rollout.replicas };
+    rollout.is_complete_with(owner.meta.generation, available)
+        && count(pods.iter()) == wanted
+        && pods.iter().all(is_updated)
 }
 
 /// A DaemonSet takes an orphan for updated if it has the generation of its own template, though the number is an earlier

@@ -61,7 +61,12 @@ impl Rollout {
     }
 
     pub fn is_complete(&self, generation: i64) -> bool {
-        self.observed_generation == generation && self.counts == [self.replicas; 3]
+        self.is_complete_with(generation, self.replicas)
+    }
+
+    /// Whether all pods are updated, and exactly `available` of them are available.
+    pub fn is_complete_with(&self, generation: i64, available: i32) -> bool {
+        self.observed_generation == generation && self.counts == [self.replicas, self.replicas, available]
     }
 }
 

@@ -109,6 +109,13 @@ class Site:
     def nodes_of(self, workload: str) -> list[str]:
         return [pod["spec"].get("nodeName") for pod in self.get(f"pods -l app={workload}")["items"]]
 
+    def nodes_with_image(self, image: str) -> list[str]:
+        return [
+            node["metadata"]["name"]
+            for node in self.get("nodes")["items"]
+            if any(name.endswith(f"/{image}") for listed in node["status"].get("images", []) for name in listed["names"])
+        ]
+
     def others(self, machine: Machine) -> list[Machine]:
         return [other for other in self.machines.values() if other is not machine]
 
@@ -154,6 +161,8 @@ class Site:
 
     def predict_loss(self, machine: Machine) -> dict[str, str]:
         """The outcome that `stay plan lose` predicts for each published host, by workload."""
+        # The plan relies on the images in each Node's status, which is refreshed only every ten seconds.
+        self.until(lambda: len(self.nodes_with_image("nginx:1")) > 1)
         plan = self.desk.run(f"stay plan lose {machine.name} -o json", check=False).json()["availability"]
         return {host["host"].removesuffix(".internal"): host["outcome"] for host in plan["hosts"]}
 

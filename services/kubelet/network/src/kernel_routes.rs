@@ -3,7 +3,10 @@
 //! A route through the tunnel has the other node as its next hop. Static neighbour and forwarding entries map that node
 //! to its MAC address, which is derived from its IP address. The tunnel needs no ARP and no flooding.
 
-use std::net::IpAddr;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv6Addr},
+};
 
 use futures::{StreamExt, TryStreamExt, channel::mpsc::UnboundedReceiver};
 use ipnet::IpNet;
@@ -150,11 +153,15 @@ impl KernelRoutes {
             }
             None => None,
         };
+        let ipv6_peers = self.ipv6_peers(tunnel).await?;
         let mut routes = Routes::new();
         for route in self.own_routes().await? {
             let through = interface(&route);
             let next_hop = match gateway(&route) {
-                Some(address) if through.is_some() && through == tunnel => Some(NextHop::Tunnel(address)),
+                Some(address) if through.is_some() && through == tunnel => match address {
+                    IpAddr::V4(_) => Some(NextHop::Tunnel(address)),
+                    IpAddr::V6(_) => ipv6_peers.get(&address).copied().map(NextHop::Tunnel),
+                },
                 Some(address) if through.is_some() && through == local.uplink => Some(NextHop::Direct(address)),
                 _ => None,
             };
@@ -164,6 +171,20 @@ impl KernelRoutes {
             }
         }
         Ok(routes)
+    }
+
+    /// The IPv6 nodes that have a neighbor entry in the tunnel, by their [`tunnel_gateway`].
+    async fn ipv6_peers(&self, tunnel: Option<u32>) -> Result<BTreeMap<IpAddr, IpAddr>, Error> {
+        let Some(tunnel) = tunnel.filter(|_| self.family() == Family::IPv6) else { return Ok(BTreeMap::new()) };
+        let entries = self.handle.neighbours().get().execute();
+        let entries: Vec<NeighbourMessage> =
+            entries.try_collect().await.map_err(netlink_error("cannot list neighbor entries"))?;
+        let own = entries.into_iter().filter(|entry| entry.header.ifindex == tunnel);
+        let peers = own.flat_map(|entry| entry.attributes).filter_map(|attribute| match attribute {
+            NeighbourAttribute::Destination(NeighbourAddress::Inet6(peer)) => Some(IpAddr::V6(peer)),
+            _ => None,
+        });
+        Ok(peers.map(|peer| (tunnel_gateway(peer), peer)).collect())
     }
 
     /// # Errors
@@ -246,7 +267,7 @@ impl KernelRoutes {
         };
         let (route, interface) = match next_hop {
             NextHop::Direct(address) => (through(address, self.config.node_ip), local.uplink),
-            NextHop::Tunnel(address) => (through(address, self.tunnel_address()).onlink(), tunnel),
+            NextHop::Tunnel(address) => (through(tunnel_gateway(address), self.tunnel_address()).onlink(), tunnel),
         };
         let mut route = interface.into_iter().fold(route, RouteMessageBuilder::output_interface).build();
         if matches!(next_hop, NextHop::Tunnel(IpAddr::V6(_))) {
@@ -332,28 +353,32 @@ impl KernelRoutes {
 
     /// Adds the static neighbour and forwarding entries for a node.
     async fn add_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {
-        let neighbour = self.handle.neighbours().add(tunnel, peer).link_layer_address(&mac(peer)).replace();
-        neighbour.execute().await.map_err(netlink_error(format!("cannot set the neighbor entry for {peer}")))?;
+        for address in neighbour_addresses(peer) {
+            let neighbour = self.handle.neighbours().add(tunnel, address).link_layer_address(&mac(peer)).replace();
+            neighbour.execute().await.map_err(netlink_error(format!("cannot set the neighbor entry for {peer}")))?;
+        }
         let forwarding = self.handle.neighbours().add_bridge(tunnel, &mac(peer)).destination(peer);
         let forwarding = forwarding.flags(NeighbourFlags::Own).replace();
         forwarding.execute().await.map_err(netlink_error(format!("cannot set the forwarding entry for {peer}")))
     }
 
     async fn remove_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {
-        let (family, address) = match peer {
-            IpAddr::V4(peer) => (AddressFamily::Inet, NeighbourAddress::Inet(peer)),
-            IpAddr::V6(peer) => (AddressFamily::Inet6, NeighbourAddress::Inet6(peer)),
-        };
-        let entry = |family, flags| {
+        let entry = |address| {
+            let (family, address) = match address {
+                IpAddr::V4(address) => (AddressFamily::Inet, NeighbourAddress::Inet(address)),
+                IpAddr::V6(address) => (AddressFamily::Inet6, NeighbourAddress::Inet6(address)),
+            };
             let mut entry = NeighbourMessage::default();
-            (entry.header.family, entry.header.ifindex, entry.header.flags) = (family, tunnel, flags);
+            (entry.header.family, entry.header.ifindex) = (family, tunnel);
             entry.header.state = NeighbourState::Permanent;
-            entry.attributes.push(NeighbourAttribute::Destination(address.clone()));
+            entry.attributes.push(NeighbourAttribute::Destination(address));
             entry
         };
-        let mut forwarding = entry(AddressFamily::Bridge, NeighbourFlags::Own);
+        let mut forwarding = entry(peer);
+        (forwarding.header.family, forwarding.header.flags) = (AddressFamily::Bridge, NeighbourFlags::Own);
         forwarding.attributes.push(NeighbourAttribute::LinkLayerAddress(mac(peer).to_vec()));
-        for entry in [entry(family, NeighbourFlags::empty()), forwarding] {
+        let entries: Vec<NeighbourMessage> = neighbour_addresses(peer).map(entry).chain([forwarding]).collect();
+        for entry in entries {
             match self.handle.neighbours().del(entry).execute().await {
                 Err(error) if !is_missing(&error) => {
                     return Err(netlink_error(format!("cannot remove the tunnel peer {peer}"))(error));
@@ -481,6 +506,21 @@ fn mtu(link: &LinkMessage) -> Option<u32> {
         LinkAttribute::Mtu(mtu) => Some(*mtu),
         _ => None,
     })
+}
+
+/// The gateway of routes through the tunnel to a node. For IPv6 it is the node's link-local address in the tunnel,
+/// because Linux can reject an on-link gateway that it would route through another interface.
+fn tunnel_gateway(node: IpAddr) -> IpAddr {
+    if node.is_ipv4() {
+        return node;
+    }
+    let [a, b, c, d, e, f] = mac(node);
+    Ipv6Addr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f]).into()
+}
+
+/// The addresses that map to a node's MAC address. The entry of an IPv6 node's own address identifies its gateway.
+fn neighbour_addresses(node: IpAddr) -> impl Iterator<Item = IpAddr> {
+    std::iter::once(node).chain(node.is_ipv6().then(|| tunnel_gateway(node)))
 }
 
 /// A node's MAC address in the tunnel, derived from its IP address. The second bit marks it as locally administered.

@@ -105,7 +105,9 @@ fn pods_talk_over_both_ip_families_across_machines() {
         pods_reach_each_other(&cluster, &pods).await;
         let way = |to: &Pod| cluster.testbed.machine("w1").run("ip", &["route", "get", ips(to)[1]]);
         assert!(way(&pods[1]).contains(&format!("via {} dev eth0", addresses[2])), "{}", way(&pods[1]));
-        assert!(way(&pods[2]).contains("dev fstunnel6"), "{}", way(&pods[2]));
+        let far = cluster.testbed.machine(nodes[2]).run("ip", &["-6", "address", "show", "fstunnel6", "scope", "link"]);
+        let gateway = far.split([' ', '/']).find(|word| word.starts_with("fe80:")).expect(&far);
+        assert!(way(&pods[2]).contains(&format!("via {gateway} dev fstunnel6")), "{}", way(&pods[2]));
         // 40 bytes for IPv6 and 8 for ICMP make 1430, which the tunnel carries whole.
         let ping = format!("ip link show eth0; ping -c 1 -W 10 -s 1382 {}", ips(&pods[2])[1]);
         let said = cluster.run_in_pod(&pods[0], &ping).await;

@@ -18,13 +18,18 @@ link_programs() {
     for name in "$@"; do ln -sfn "../../debug/$name" "$CARGO_TARGET_DIR/tests/bin/$name"; done
 }
 
+# write_atomically FILE COMMAND...: other runs share the target directory, and may read or write the file at the same time.
+write_atomically() {
+    "${@:2}" >"$1.$$" || { rm -f "$1.$$"; return 1; }
+    mv "$1.$$" "$1"
+}
+
 # build_tests CARGO_SELECTION...: records the executables in $TEST_BINARIES, so that running them needs no Cargo.
 build_tests() {
     cargo_environment
     mkdir -p "$CARGO_TARGET_DIR/tests"
-    cargo metadata --locked --format-version 1 --no-deps >"$CARGO_TARGET_DIR/tests/cargo.json"
-    cargo-nextest nextest list --locked --list-type binaries-only --message-format json "$@" >"$TEST_BINARIES.new"
-    mv "$TEST_BINARIES.new" "$TEST_BINARIES"
+    write_atomically "$CARGO_TARGET_DIR/tests/cargo.json" cargo metadata --locked --format-version 1 --no-deps
+    write_atomically "$TEST_BINARIES" cargo-nextest nextest list --locked --list-type binaries-only --message-format json "$@"
 }
 
 nextest() {

@@ -57,6 +57,7 @@ pub(super) struct Store {
     pub(super) compacted: u64,
     objects: BTreeMap<ResourceId, BTreeMap<Name, Arc<Stored>>>,
     pub(super) history: VecDeque<Event>,
+    generated_names: u64,
 }
 
 impl Store {
@@ -99,13 +100,10 @@ impl Store {
             return Err(errors::invalid(&target, "metadata.name: Required value: name or generateName is required"));
         }
         let is_named_here = meta.name.is_empty();
-        if is_named_here {
-            meta.name = objects::meta::generated_name(&meta.generate_name, &suffix());
-        }
         target.name.clone_from(&meta.name);
-        // As the apiserver does: of a thousand names, two are equal about every thirtieth time.
-        while is_named_here && self.find(&target).is_some() {
-            target.name = objects::meta::generated_name(&meta.generate_name, &suffix());
+        while is_named_here && (target.name.is_empty() || self.find(&target).is_some()) {
+            self.generated_names += 1;
+            target.name = objects::meta::generated_name(&meta.generate_name, &suffix(self.generated_names));
             meta.name.clone_from(&target.name);
         }
         self.admit_to_namespace(&target)?;
@@ -396,9 +394,12 @@ fn or(text: &mut String, default: &str) {
     }
 }
 
-fn suffix() -> String {
-    const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-    (0..5).map(|_| char::from(LETTERS[rand::random_range(0..LETTERS.len())])).collect()
+/// Unordered like the API server's suffixes, but the same in every run: one of only digits reads as a StatefulSet's ordinal.
+fn suffix(number: u64) -> String {
+    const LETTERS: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
+    // The factor is coprime to 27, so no suffix repeats before all have been used.
+    let scrambled = number * 8_868_113;
+    (0..5).map(|place| char::from(LETTERS[(scrambled / 27_u64.pow(place) % 27) as usize])).collect()
 }
 
 pub(super) fn read_meta(raw: &Bytes) -> Result<ObjectMeta, Status> {

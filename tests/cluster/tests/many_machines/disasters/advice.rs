@@ -25,6 +25,7 @@ pub enum Action {
     RestoreClaim(Name, String),
     ResetMasterAndJoin(Name, String),
     Join(Name, Role),
+    DeleteCa(Name),
     Reconnect(Name),
     FreeSpace(Name),
 }
@@ -68,4 +69,9 @@ pub fn action(problem: &Problem, facts: &Facts) -> Option<Action> {
     }
     let join = command("forestay token create --print-join-command").map(|_| Action::Join(machine, Role::Node));
     join.or(command("forestay reconnect").map(|_| Action::Reconnect(machine)))
+}
+
+/// A node that first joined after a CA rotation cannot recognize the restored CA, and says what to do.
+pub fn after_failed_join(node: Name, error: &str) -> Option<Action> {
+    error.contains("or a restore, delete pki/ca.crt from the data directory").then_some(Action::DeleteCa(node))
 }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::{
     advice::{self, Action, Facts, Problem},
     application::REQUEST_TIMEOUT,
-    cluster::Cluster,
+    cluster::{Cluster, NODE_DATA_DIR},
     site::{FIRST_MASTER, Name, Role},
 };
 
@@ -64,7 +64,12 @@ impl Cluster<'_> {
             let machines = self.site.machines();
             let destroyed = machines.iter().copied().filter(|name| !self.site.has_power(name)).collect();
             let facts = Facts { machines, destroyed, database_node: self.database_node, is_database_down };
-            let actions: Vec<Action> = problems.iter().filter_map(|problem| advice::action(problem, &facts)).collect();
+            let of_doctor = problems.iter().filter_map(|problem| advice::action(problem, &facts));
+            let of_joins = followed.iter().filter_map(|(action, _)| {
+                let Action::Join(name, Role::Node) = action else { return None };
+                advice::after_failed_join(name, &self.site.last_error(name, Role::Node)?)
+            });
+            let actions: Vec<Action> = of_doctor.chain(of_joins).collect();
             let is_healthy = health.is_ok() && errors.is_empty() && actions.is_empty();
             // An interrupted operation resumes by itself, and would exclude the next step.
             let is_busy = is_healthy && self.site.query(FIRST_MASTER, "stay status").stdout.contains("Operation:");
@@ -119,6 +124,7 @@ impl Cluster<'_> {
                 }
             }
             Action::Join(name, role) => self.join(name, *role).await,
+            Action::DeleteCa(name) => _ = self.site.run(name, &format!("rm {NODE_DATA_DIR}/pki/ca.crt")),
             Action::Reconnect(name) => self.reconnect(name),
             Action::FreeSpace(name) => _ = self.site.run(name, "rm -f /var/lib/filler*"),
         }

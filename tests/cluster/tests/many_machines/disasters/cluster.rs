@@ -9,7 +9,7 @@ use super::{
     site::{FIRST_MASTER, Name, REGISTRY, Role, Site},
 };
 
-pub const NODE_DATA: &str = "--data-dir /var/lib/forestay/node";
+pub const NODE_DATA_DIR: &str = "/var/lib/forestay/node";
 /// Lost nodes are noticed sooner, and a busy host causes no elections.
 const TIMING: &str = "--node-grace-seconds 12 --store-election-timeout 1s";
 const SHORT_RETENTION: &str = "--backup-claims --backup-interval 5s --backup-keep 1 --backup-keep-daily 0";
@@ -70,7 +70,7 @@ impl<'testbed> Cluster<'testbed> {
     pub async fn join(&mut self, name: Name, role: Role) {
         let (role, kind) = if self.layout == Layout::Grown { (Role::Master, "machine") } else { (role, role.name()) };
         let command = self.until_success(&format!("forestay token create --for {kind} --print-join-command")).await;
-        let flags = if role == Role::Node { NODE_DATA } else { "" };
+        let flags = if role == Role::Node { format!("--data-dir {NODE_DATA_DIR}") } else { String::new() };
         self.site.install(name, role, format!("{} {flags}", command.trim()));
     }
 

@@ -208,6 +208,15 @@ impl<'testbed> Site<'testbed> {
         self.testbed.machine(name).path(&format!("/run/{}.failed", role.name())).exists()
     }
 
+    /// The last line of a failed service's log.
+    pub fn last_error(&self, name: Name, role: Role) -> Option<String> {
+        if !self.has_power(name) || !self.has_failed(name, role) {
+            return None;
+        }
+        let log = fs::read_to_string(self.testbed.folder().join(format!("{name}.{}.log", role.name()))).unwrap();
+        log.lines().last().map(str::to_owned)
+    }
+
     fn with_environment(&self, script: &str) -> String {
         format!(
             "export PATH={:?}:$PATH KUBECONFIG={DATA_DIR}/admin.kubeconfig FORESTAY_CONFIG=/mnt/config.yaml HOME=/run NO_PROXY='*' RUST_BACKTRACE=0; {script}",

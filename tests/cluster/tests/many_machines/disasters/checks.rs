@@ -124,7 +124,11 @@ impl Cluster<'_> {
                 }
             }
             Action::Join(name, role) => self.join(name, *role).await,
-            Action::DeleteCa(name) => _ = self.site.run(name, &format!("rm {NODE_DATA_DIR}/pki/ca.crt")),
+            Action::DeleteCa(name) => {
+                let is_expected = self.joined_after_rotation.as_ref().is_some_and(|nodes| nodes.contains(name));
+                assert!(is_expected, "{name} rejects the token, although it has trusted the cluster's CA");
+                self.site.run(name, &format!("rm {NODE_DATA_DIR}/pki/ca.crt"));
+            }
             Action::Reconnect(name) => self.reconnect(name),
             Action::FreeSpace(name) => _ = self.site.run(name, "rm -f /var/lib/filler*"),
         }

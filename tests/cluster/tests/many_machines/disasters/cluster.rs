@@ -1,6 +1,6 @@
 //! The cluster under test: how it is installed, and what the model knows about it.
 
-use std::{fs, time::Instant};
+use std::{collections::BTreeSet, fs, time::Instant};
 
 use tests::{eventually, eventually_within};
 
@@ -24,6 +24,8 @@ pub struct Cluster<'testbed> {
     pub last_backup: Option<(String, Instant)>,
     /// Records in the volume that are older than this are in a backup.
     pub volume_saved: Instant,
+    /// The nodes that have never trusted the CA of the last backup. `None` if the cluster still has that CA.
+    pub joined_after_rotation: Option<BTreeSet<Name>>,
 }
 
 impl<'testbed> Cluster<'testbed> {
@@ -44,7 +46,15 @@ impl<'testbed> Cluster<'testbed> {
         let retention = if has_short_retention { SHORT_RETENTION } else { "" };
         site.install(FIRST_MASTER, Role::Master, format!("forestay {role} {TIMING} {retention}"));
         let (database_node, volume_saved) = (Some(layout.nodes()[0]), Instant::now());
-        let mut cluster = Self { site, layout, has_short_retention, database_node, last_backup: None, volume_saved };
+        let mut cluster = Self {
+            site,
+            layout,
+            has_short_retention,
+            database_node,
+            last_backup: None,
+            volume_saved,
+            joined_after_rotation: None,
+        };
         cluster.until_success("stay get storageclass standard").await;
         cluster.site.run(FIRST_MASTER, "stay apply -f /mnt/shop.yaml");
         for name in &layout.masters()[1..] {
@@ -71,6 +81,12 @@ impl<'testbed> Cluster<'testbed> {
         let (role, kind) = if self.layout == Layout::Grown { (Role::Master, "machine") } else { (role, role.name()) };
         let command = self.until_success(&format!("forestay token create --for {kind} --print-join-command")).await;
         let flags = if role == Role::Node { format!("--data-dir {NODE_DATA_DIR}") } else { String::new() };
+        if let Some(nodes) = &mut self.joined_after_rotation
+            && role == Role::Node
+            && !self.site.query(name, &format!("test -e {NODE_DATA_DIR}/pki/ca.crt")).is_success
+        {
+            nodes.insert(name);
+        }
         self.site.install(name, role, format!("{} {flags}", command.trim()));
     }
 

@@ -46,7 +46,10 @@ impl Cluster<'_> {
             }
             Step::Grow => self.grow().await,
             Step::MoveVolume(cut) => self.move_volume(cut).await,
-            Step::RotateCa(cut) => self.run_or_cut("forestay keys rotate-authorities", cut).await,
+            Step::RotateCa(cut) => {
+                self.joined_after_rotation.get_or_insert_default();
+                self.run_or_cut("forestay keys rotate-authorities", cut).await;
+            }
             Step::RotateEncryption(cut) => self.run_or_cut("forestay keys rotate-encryption", cut).await,
             Step::Upgrade(cut) => {
                 let name = self.unique_name("build").await;
@@ -74,6 +77,9 @@ impl Cluster<'_> {
             Step::PowerCut(target) => self.power_cycle(&self.machines(target)).await,
         }
         self.heal().await;
+        if matches!(step, Step::Restore(..) | Step::DeleteClaimAndRestore(_)) {
+            self.joined_after_rotation = None;
+        }
     }
 
     fn machines(&self, target: Target) -> Vec<Name> {
@@ -117,6 +123,7 @@ impl Cluster<'_> {
         self.run_or_cut(&format!("forestay backup --backup-claims --to {path}"), cut).await;
         if cut == Cut::Never {
             (self.last_backup, self.volume_saved) = (Some((path, started)), started);
+            self.joined_after_rotation = None;
         }
     }
 

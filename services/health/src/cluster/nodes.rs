@@ -35,7 +35,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
                 "node {name} has a certificate from a CA that the masters do not trust: either the node missed a CA rotation, or a backup that predates a rotation was restored"
             ),
             format!(
-                "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command"
+                "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command; if {name} first joined after the rotation that a restore undid, also delete pki/ca.crt from its data directory"
             ),
         )
     };
@@ -83,4 +83,25 @@ fn of_node(node: &Node) -> Vec<Problem> {
         warning(format!("node {name} has {condition}"), "free up resources on the node, or move pods to other nodes")
     }));
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::forestay::cluster::v1::JoinedNode;
+
+    use super::{
+        super::fixtures::{now, sound},
+        *,
+    };
+
+    #[test]
+    fn a_node_with_an_untrusted_ca_is_told_every_step_of_rejoining() {
+        let mut cluster = sound();
+        let node = JoinedNode { name: "w1".into(), has_untrusted_ca: true, ..Default::default() };
+        cluster.examined.keys.joined_nodes.push(node);
+        let [problem] = &check(&cluster, now())[..] else { panic!("expected one problem") };
+        for step in ["`forestay token create --print-join-command`", "restart the node on w1", "delete pki/ca.crt"] {
+            assert!(problem.remedy.contains(step), "{}", problem.remedy);
+        }
+    }
 }

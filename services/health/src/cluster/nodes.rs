@@ -35,7 +35,7 @@ pub fn check(cluster: &Cluster, _: Timestamp) -> Vec<Problem> {
                 "node {name} has a certificate from a CA that the masters do not trust: either the node missed a CA rotation, or a backup that predates a rotation was restored"
             ),
             format!(
-                "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command; if {name} first joined after the rotation that a restore undid, also delete pki/ca.crt from its data directory"
+                "run `forestay token create --print-join-command` on a master, and restart the node on {name} with the printed command; if it then reports that it belongs to another cluster, delete pki/ca.crt from its data directory and restart it again"
             ),
         )
     };

@@ -17,6 +17,7 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
+use process_runtime::long_running::stopping;
 use proto::{
     Object, codec,
     forestay::api::{
@@ -98,7 +99,11 @@ impl Objects for ObjectsService {
         // Clients resume from the last revision, if they may still read.
         let batches = batches.take_until(tokio::time::sleep(random_lifetime()));
         let messages = batches.map(move |batch| batch.and_then(|batch| message(batch, &views)).map_err(status));
-        Ok(Response::new(messages.boxed()))
+        // A watch that a shutdown ends is not complete, even if it never had to wait.
+        let shutdown = self.api.shutdown.clone();
+        let stopped =
+            stream::iter(std::iter::once_with(move || shutdown.is_triggered().then(|| Err(stopping()))).flatten());
+        Ok(Response::new(messages.chain(stopped).boxed()))
     }
 
     async fn create(&self, request: Request<wire::CreateRequest>) -> RpcResult<Object> {

@@ -27,7 +27,7 @@ use process_runtime::{shutdown::Shutdown, tick};
 use prometheus::IntCounter;
 use proto::codec::ResourceInfo;
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, oneshot},
     time::{Instant, Sleep},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -167,7 +167,7 @@ impl Selector {
 }
 
 impl Api {
-    /// Watches several selections on one stream.
+    /// Watches several selections on one stream. Every change made after this returns is a separate event.
     ///
     /// # Errors
     /// 400 for an invalid selector, 403. If the history is compacted, 410 is the stream's last item.
@@ -213,6 +213,8 @@ impl Api {
             }
             let (sender, receiver) = mpsc::channel(if state.memory.is_limited() { 1 } else { BUFFERED_BATCHES });
             let replaced = selectors.iter().filter_map(|set| set.replaced.clone()).collect();
+            let (choosing_revision, revision_chosen) = oneshot::channel();
+            let needs_revision = on_node.is_none() && selectors.iter().any(|set| set.from == 0);
             let opening = Opening {
                 objects: self.objects.clone(),
                 watch_cache: self.watch_cache.clone(),
@@ -220,10 +222,19 @@ impl Api {
                 seat: state.take_seat(),
                 selectors,
                 on_node,
+                choosing_revision: needs_revision.then_some(choosing_revision),
                 sender,
             };
-            let interrupted = interrupted(self.shutdown.clone(), self.watch_cache.clone(), replaced);
-            let batches = until(opening.start(receiver), interrupted.boxed());
+            let mut interrupted = interrupted(self.shutdown.clone(), self.watch_cache.clone(), replaced).boxed();
+            let batches = opening.start(receiver);
+            if needs_revision {
+                tokio::select! {
+                    biased;
+                    _ = revision_chosen => {}
+                    error = &mut interrupted => return Ok(stream::iter(error.map(Err)).boxed()),
+                }
+            }
+            let batches = until(batches, interrupted);
             if requested.iter().all(|resource| conversion::of(resource).is_none()) {
                 return Ok(batches);
             }
@@ -365,6 +376,8 @@ struct Opening {
     selectors: Vec<Selector>,
     /// The initial objects of one selector, if they are the pods of a node.
     on_node: Option<(usize, PodsOnNode)>,
+    /// Dropped once the first read has determined the revision of the initial objects.
+    choosing_revision: Option<oneshot::Sender<()>>,
     sender: mpsc::Sender<Result<Batch>>,
 }
 
@@ -437,7 +450,7 @@ impl Opening {
         Ok(())
     }
 
-    async fn send_initial_objects_of(&self, index: usize, mut revision: i64) -> Result<i64> {
+    async fn send_initial_objects_of(&mut self, index: usize, mut revision: i64) -> Result<i64> {
         let set = &self.selectors[index];
         // The first page is small, since the size of the objects is not known yet.
         let (mut after, mut limit) = (String::new(), INITIAL_PAGE / 10);
@@ -453,6 +466,7 @@ impl Opening {
                 _ => self.objects.list_part(&prefix, &after, limit, revision).await?,
             };
             revision = page.revision;
+            self.choosing_revision = None;
             let is_last = page.remaining == 0;
             let (count, mut bytes_read) = (page.entries.len(), 0);
             let (mut changes, mut bytes) = (Vec::new(), 0);

@@ -420,3 +420,19 @@ async fn watchers_see_the_deletion_timestamp_of_an_unscheduled_pod() {
     }
     assert_eq!(seen, [(ChangeKind::Modified, true), (ChangeKind::Deleted, true)]);
 }
+
+#[tokio::test]
+async fn every_change_after_a_watch_has_opened_is_a_separate_event() {
+    let cluster = cluster().await;
+    let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, "on=yes", 0)]).await;
+    let mut object = cluster.create(&map("a", "yes")).await.unwrap();
+    object.meta_mut().labels.insert("on".into(), "no".into());
+    cluster.update(&object).await.unwrap();
+    let synced = watch_stream.next().await.unwrap().unwrap();
+    assert!(synced.synced && synced.revision < object.meta().resource_version.parse().unwrap());
+    let mut seen = Vec::new();
+    while seen.len() < 2 {
+        seen.extend(changes(&next(&mut watch_stream).await));
+    }
+    assert_eq!(seen, [(ChangeKind::Added, 0, "a".into()), (ChangeKind::Deleted, 0, "a".into())]);
+}

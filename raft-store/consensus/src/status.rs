@@ -69,6 +69,18 @@ impl RaftNode {
         self.raft().metrics().borrow_watched().membership_config.membership().get_node(&id).is_some()
     }
 
+    /// Waits until the promotion of this member to a voter is complete. Never returns after consensus has stopped.
+    pub async fn until_voter(&self) {
+        let id = self.id();
+        let votes = |metrics: &RaftMetrics<TypeConfig>| {
+            let configs = metrics.membership_config.membership().get_joint_config();
+            !configs.is_empty() && configs.iter().all(|voters| voters.contains(&id))
+        };
+        if self.raft().wait(None).metrics(votes, "this member votes").await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// The ids of the other members with data.
     pub fn other_members(&self) -> Vec<u64> {
         let stored = self.raft().metrics().borrow_watched().membership_config.clone();

@@ -118,6 +118,11 @@ impl Member {
         }
     }
 
+    /// Waits until this member counts toward the quorum.
+    pub async fn until_voter(&self) {
+        self.raft_node().until_voter().await;
+    }
+
     /// Waits until the cluster has removed this member.
     pub async fn until_removed(&self) {
         let (raft_node, mut recheck_at) = (self.raft_node(), Instant::now());

@@ -280,6 +280,32 @@ async fn a_change_of_members_left_half_done_is_completed_by_whoever_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_a_voter_only_after_both_steps_of_its_promotion() {
+    let mut cluster = TestCluster::launch(seed(), Timing::default(), memory).await;
+    cluster.write(&[1, 2, 3], "w", 1).await;
+    let leader = cluster.raft_nodes[&cluster.leader_among(&[1, 2, 3]).await].clone();
+    let member = cluster.raft_nodes[&others(leader.id())[0]].clone();
+    let nodes: BTreeMap<u64, Peer> = leader.members().into_iter().map(|(id, peer, _)| (id, peer)).collect();
+    let (all, without) = (BTreeSet::from([1, 2, 3]), BTreeSet::from_iter(others(member.id())));
+    let steps = [
+        (vec![all.clone(), without.clone()], false),
+        (vec![without.clone()], false),
+        (vec![without, all.clone()], false),
+        (vec![all], true),
+    ];
+    for (configs, votes) in steps {
+        let membership = Membership::new(configs.clone(), nodes.clone()).unwrap();
+        let appended = leader.raft().append_membership(membership, EntryPayload::Blank, []).await.unwrap();
+        for raft_node in [&leader, &member] {
+            let wait = raft_node.raft().wait(Some(PATIENCE));
+            wait.applied_index_at_least(Some(appended.log_id.index()), "the membership").await.unwrap();
+        }
+        assert_eq!(futures::poll!(std::pin::pin!(member.until_voter())).is_ready(), votes, "{configs:?}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_members_losing_power_lose_nothing_acknowledged() {
     let data_dirs: BTreeMap<u64, MemoryDataDir> = (1..=3).map(|id| (id, MemoryDataDir::new())).collect();
     let mut cluster = TestCluster::launch(seed(), Timing::default(), |id| Arc::new(data_dirs[&id].clone())).await;

@@ -223,6 +223,10 @@ async fn run_others(
     let (started, local) = (jiff::Timestamp::now(), context.local());
     let ready = async {
         drop(context.is_bootstrapped.subscribe().wait_for(|is_done| *is_done).await);
+        // A learner serves requests, but does not yet help the cluster survive a failure.
+        if let Some(store) = &context.store {
+            store.until_voter().await;
+        }
         apiserver_ready(&local).await
     };
     tokio::select! {
@@ -238,13 +242,13 @@ async fn run_others(
         write_kubeconfig(&context.settings)?;
         let kubeconfig = context.settings.directories().admin_kubeconfig();
         info!(server = local.local_server(), kubeconfig = %kubeconfig.display(), "the API answers");
+        sd_notify::ready();
     }
 
     // Aborted when it is dropped.
     let mut chores = JoinSet::new();
     chores.spawn(forestay_backup::schedule::run(context.backup_options(), shutdown.clone()));
     if !context.is_supervised {
-        chores.spawn(notify_once_voting(context.store.clone()));
         chores.spawn(crate::role_label::add(local.clone(), roles.contains(&Role::Kubelet), started));
     }
     let stop = shutdown.child();
@@ -261,14 +265,6 @@ async fn run_others(
         &stop,
     );
     tokio::join!(running, holding).0
-}
-
-/// Tells the service manager that this master is ready. A learner serves requests, but does not help the cluster survive a failure.
-async fn notify_once_voting(store: Option<raft_store::Member>) {
-    if let Some(store) = store {
-        store.until_voter().await;
-    }
-    sd_notify::ready();
 }
 
 /// Runs roles until `shutdown`. When one exits, all others are stopped too.

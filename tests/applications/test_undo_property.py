@@ -89,3 +89,14 @@ def test_undo_restores_objects_and_field_owners(ns: Namespace, seed: int) -> Non
     for time, state in [rng.choice(states), states[0]]:
         undo(state, "--to", time)
     ns.helm("upgrade", "app", CHART, "--set", "tag=4")
+
+
+def test_undo_of_an_uninstall_restores_an_object_without_helm_annotations(ns: Namespace) -> None:
+    ns.helm("install", "app", CHART)
+    config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "app"}, "data": {"a": "replaced"}}
+    ns.tool("kubectl", "replace", "-f", "-", stdin=json.dumps(config))
+    before = snapshot(ns)
+    ns.helm("uninstall", "app")
+    assert "ConfigMap/app" not in snapshot(ns)
+    ns.stay("undo", "--yes", last_change(ns), "--whole-command")
+    assert snapshot(ns) == before

@@ -83,6 +83,7 @@ impl Grouping {
                 current.filter(|index| self.operations[*index].is_uninstall() && self.operations[*index].end.is_none())
             }
             Role::Hook => of_hook,
+            Role::Unmarked => of_hook.filter(|index| self.operations[*index].end.is_none()),
             Role::Preparation => None,
             Role::Removed | Role::Restored => return self.follow_undo(&row, tag),
         };
@@ -223,6 +224,12 @@ mod tests {
     fn concurrent_releases_keep_their_own_hooks() {
         let writes = "preparation.0.f.1 pruned.b.f.2 upgrade.b.f.2 install.a.f.1 hook.0.f.2 hook.0.f.1 member.b.f.2";
         assert_eq!(members(writes), [vec![2, 3, 5, 7], vec![1, 4, 6]]);
+    }
+
+    #[test]
+    fn unmarked_deletion_belongs_only_to_a_running_operation_of_its_user() {
+        let during = "uninstall.a.f.1 unmarked.0.f.1 unmarked.0.e.2 succeeded.a.f.1";
+        assert_eq!(members(&format!("{during} unmarked.0.f.1 install.a.f.1")), [vec![1, 2, 4], vec![6]]);
     }
 
     #[test]

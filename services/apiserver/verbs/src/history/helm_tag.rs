@@ -22,6 +22,8 @@ pub enum Role {
     Member,
     /// Hooks do not name their release.
     Hook,
+    /// The deletion of an object that has lost Helm's annotations, for example through `kubectl replace`.
+    Unmarked,
     /// A write before the release record of an install: a namespace, a definition, or the record that it supersedes.
     Preparation,
     /// The deletion of an old release record: before an upgrade, or during an uninstall.
@@ -33,7 +35,7 @@ pub enum Role {
 }
 
 /// These names are stored.
-const ROLES: [(Role, &str); 13] = [
+const ROLES: [(Role, &str); 14] = [
     (Role::Install, "install"),
     (Role::Upgrade, "upgrade"),
     (Role::Rollback, "rollback"),
@@ -43,6 +45,7 @@ const ROLES: [(Role, &str); 13] = [
     (Role::Failed, "failed"),
     (Role::Member, "member"),
     (Role::Hook, "hook"),
+    (Role::Unmarked, "unmarked"),
     (Role::Preparation, "preparation"),
     (Role::Pruned, "pruned"),
     (Role::Removed, "removed"),
@@ -109,6 +112,8 @@ impl Tag {
             (Role::Hook, 0)
         } else if let Some(release) = annotations.get(HELM_RELEASE_NAME) {
             (Role::Member, digest(annotations.get(HELM_RELEASE_NAMESPACE)?, release))
+        } else if versions[1].is_none() {
+            (Role::Unmarked, 0)
         } else if object.is("", "namespaces") || object.is("apiextensions.k8s.io", "customresourcedefinitions") {
             (Role::Preparation, 0)
         } else {

@@ -185,7 +185,8 @@ impl Kubelet {
 
     async fn remove_if_deleted(&self, pod: &Pod) -> anyhow::Result<()> {
         let meta = pod.meta();
-        if meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0) {
+        // A pod without a grace period or finalizers is left if the API server failed between the two writes of its deletion.
+        if meta.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0 || meta.finalizers.is_empty()) {
             let preconditions = Some(Preconditions { uid: Some(meta.uid.clone()), resource_version: None });
             let options = DeleteOptions { grace_period_seconds: Some(0), preconditions, ..DeleteOptions::default() };
             self.client.delete::<Pod>(&meta.namespace, &meta.name, options).await?;

@@ -101,7 +101,8 @@ fn role_of_record(statuses: [Option<&str>; 2], is_helm: bool) -> Option<Role> {
 impl Tag {
     /// `versions` has the metadata before and after the write.
     pub fn of_write(state: &RequestState, object: &ObjectKey, versions: [Option<&ObjectMeta>; 2]) -> Option<Self> {
-        let is_helm = state.author.program().to_ascii_lowercase().contains("helm");
+        let program = state.author.program().to_ascii_lowercase();
+        let is_helm = program.contains("helm");
         let annotations = &versions[1].or(versions[0])?.annotations;
         let (role, release) = if let Some((release, _)) = release_record(object) {
             let statuses = versions.map(|meta| meta.map(|meta| meta.labels.get("status").map_or("", String::as_str)));
@@ -113,7 +114,8 @@ impl Tag {
         } else if let Some(release) = annotations.get(HELM_RELEASE_NAME) {
             (Role::Member, digest(annotations.get(HELM_RELEASE_NAMESPACE)?, release))
         } else if versions[1].is_none() {
-            (Role::Unmarked, 0)
+            // A controller that embeds Helm also deletes its own objects, and serves many releases on one connection.
+            ((program == "helm").then_some(Role::Unmarked)?, 0)
         } else if object.is("", "namespaces") || object.is("apiextensions.k8s.io", "customresourcedefinitions") {
             (Role::Preparation, 0)
         } else {
@@ -135,5 +137,27 @@ impl Tag {
 impl fmt::Display for Tag {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "helm.{}.{:x}.{:x}.{:x}", self.role.name(), self.release, self.user, self.connection)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apiserver_request::author::Author;
+    use http::{HeaderMap, HeaderValue, header::USER_AGENT};
+
+    use super::*;
+
+    #[test]
+    fn only_the_helm_command_claims_unannotated_deletions() {
+        for (user_agent, role) in
+            [("Helm/4.2.0", Some(Role::Unmarked)), ("helm-controller/v1.5.0", None), ("kubectl/v1.36.0", None)]
+        {
+            let mut state = RequestState::new(std::sync::Arc::default(), None);
+            let headers = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static(user_agent))]);
+            state.author = Author::of(&headers, None, None);
+            let object = ObjectKey::new("shop", "", "configmaps", "settings");
+            let tag = Tag::of_write(&state, &object, [Some(&ObjectMeta::default()), None]);
+            assert_eq!(tag.map(|tag| tag.role), role, "{user_agent}");
+        }
     }
 }

@@ -221,16 +221,16 @@ async fn run_others(
     shutdown: &Shutdown,
 ) -> Result<()> {
     let (started, local) = (jiff::Timestamp::now(), context.local());
+    let deadline = tokio::time::Instant::now() + ready_within;
     let ready = async {
         drop(context.is_bootstrapped.subscribe().wait_for(|is_done| *is_done).await);
-        // A learner serves requests, but does not yet help the cluster survive a failure.
         if let Some(store) = &context.store {
-            store.until_voter().await;
+            wait_for_promotion(store.until_voter(), deadline).await?;
         }
         apiserver_ready(&local).await
     };
     tokio::select! {
-        ready = tokio::time::timeout(ready_within, ready) => {
+        ready = tokio::time::timeout_at(deadline, ready) => {
             ready.context("the API server did not become ready")??;
         }
         () = shutdown.triggered() => return Ok(()),
@@ -265,6 +265,22 @@ async fn run_others(
         &stop,
     );
     tokio::join!(running, holding).0
+}
+
+/// A learner serves requests, but does not yet help the cluster survive a failure.
+async fn wait_for_promotion(promoted: impl Future<Output = ()>, deadline: tokio::time::Instant) -> Result<()> {
+    let waiting = async {
+        info!("waiting for the leader to give this master a vote; its other roles start afterward");
+        tokio::time::sleep_until(deadline).await;
+    };
+    tokio::select! {
+        biased;
+        () = promoted => Ok(()),
+        () = waiting => bail!(
+            "this master has no vote, because its store has not caught up with the leader: run `stay status` on another \
+             master, check the connection between the two, and start this one again"
+        ),
+    }
 }
 
 /// Runs roles until `shutdown`. When one exits, all others are stopped too.
@@ -347,6 +363,15 @@ mod tests {
 
     use super::*;
     use crate::test_settings::settings;
+
+    #[tokio::test]
+    async fn a_master_without_a_vote_reports_that_at_the_deadline() {
+        let deadline = tokio::time::Instant::now();
+        wait_for_promotion(async {}, deadline).await.unwrap();
+        let waiting = wait_for_promotion(std::future::pending(), deadline);
+        let error = tokio::time::timeout_at(deadline, waiting).await.unwrap().unwrap_err();
+        assert!(error.to_string().starts_with("this master has no vote"), "{error}");
+    }
 
     #[test]
     fn separate_roles_get_no_key_by_default() {

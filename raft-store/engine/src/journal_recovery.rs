@@ -172,7 +172,7 @@ mod tests {
         let log = written(sizes());
         let last = log.ends[log.ends.len() - 2];
         // All header bytes and some of the payload.
-        let headers = std::iter::once(0).chain(log.ends.clone()).flat_map(|end| end.saturating_sub(4)..end + 32);
+        let headers = std::iter::once(0).chain(log.ends.clone()).flat_map(|end| end.saturating_sub(4)..end + 48);
         let places: std::collections::BTreeSet<usize> =
             headers.chain((0..last).step_by(997)).filter(|place| *place < last).collect();
         assert!(places.len() > 200);
@@ -209,6 +209,16 @@ mod tests {
     }
 
     #[test]
+    fn a_torn_first_batch_is_not_mistaken_for_a_newer_format() {
+        let log = written(std::iter::once(10));
+        for from in 0..log.ends[0] {
+            let mut bytes = log.bytes.clone();
+            bytes[from..log.ends[0]].fill(0xa5);
+            assert_eq!(log.rows_with(&bytes).unwrap_or_else(|error| panic!("byte {from}: {error}")), 0);
+        }
+    }
+
+    #[test]
     fn a_log_of_a_newer_format_is_refused_and_left_as_it_is() {
         let log = written(sizes());
         // The format is the last byte of the first change; anything may follow it.
@@ -218,6 +228,7 @@ mod tests {
         assert_eq!(newer[at], 1);
         newer[at] = 2;
         newer.extend_from_slice(&[0x5a; 5_000]);
+        segment::seal(&mut newer[..at + 100], 1, 0);
         let refused = log.rows_with(&newer).expect_err("a newer log was opened");
         assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
         assert!(refused.to_string().contains("has format 2, but this build supports format 1"), "{refused}");

@@ -5,8 +5,8 @@
 //! of a segment has the end of the previous segment, so that missing records are noticed.
 //!
 //! The first change of a segment has the format version. It is encoded as the deletion of an empty range, which builds
-//! without this check ignore. Later formats must keep the header and this first change, so that every build can read
-//! the version.
+//! without this check ignore. Later formats must keep this first change, and the header and checksum of its record,
+//! so that every build can read the version.
 
 use std::{
     fs,
@@ -87,7 +87,8 @@ pub fn check_formats(dir: &Path) -> io::Result<()> {
         let mut begin = Vec::new();
         fs::File::open(&path)?.take((HEADER + encode_format(0).len()) as u64).read_to_end(&mut begin)?;
         let format = format(&begin, number);
-        if format > FORMAT {
+        // In a damaged record, the version may be garbage too.
+        if format > FORMAT && record(&fs::read(&path)?, number, 0).is_some() {
             let path = path.display();
             return Err(io::Error::new(
                 io::ErrorKind::Unsupported,

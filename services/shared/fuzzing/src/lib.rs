@@ -20,7 +20,7 @@ const CASES: u64 = if cfg!(test) { 1500 } else { 400 };
 const TIME_MAX: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1000 });
 /// An input that took too long gets another chance: the machine may have been busy.
 const ATTEMPTS: usize = 3;
-/// Memory for any input, such as for a compiled pattern.
+/// Memory for any input.
 const BYTES_MAX: u64 = 32 << 20;
 /// More memory for each byte of the input.
 const BYTES_PER_BYTE_MAX: u64 = 512;
@@ -30,13 +30,21 @@ const BYTES_PER_BYTE_MAX: u64 = 512;
 /// # Panics
 /// If the target panics, refuses an undamaged sample, or exceeds a limit. The input is printed before.
 pub fn fuzz<S: AsRef<[u8]>>(samples: &[S], words: &[&str], target: impl Fn(&[u8]) -> bool) {
+    fuzz_within(BYTES_MAX, samples, words, target);
+}
+
+/// As [`fuzz`], for a target with its own documented limit: it may use `bytes_max` of memory for any input.
+///
+/// # Panics
+/// As [`fuzz`].
+pub fn fuzz_within<S: AsRef<[u8]>>(bytes_max: u64, samples: &[S], words: &[&str], target: impl Fn(&[u8]) -> bool) {
     let samples: Vec<&[u8]> = samples.iter().map(AsRef::as_ref).collect();
     for sample in &samples {
-        assert!(measured(sample, &target), "the sample was rejected: {}", sample.escape_ascii());
+        assert!(measured(sample, bytes_max, &target), "the sample was rejected: {}", sample.escape_ascii());
     }
     let mut mutator = Mutator { random: StdRng::seed_from_u64(setting("PROPTEST_RNG_SEED", 1)), samples, words };
     for _ in 0..setting("PROPTEST_CASES", CASES) {
-        measured(&mutator.next(), &target);
+        measured(&mutator.next(), bytes_max, &target);
     }
 }
 
@@ -45,7 +53,7 @@ fn setting(name: &str, default: u64) -> u64 {
 }
 
 /// Runs the target once, within the limits.
-fn measured(input: &[u8], target: &impl Fn(&[u8]) -> bool) -> bool {
+fn measured(input: &[u8], bytes_max: u64, target: &impl Fn(&[u8]) -> bool) -> bool {
     // A stack that overflows ends the process at once: then this shows the input.
     if std::env::var_os("FUZZ_TRACE").is_some() {
         eprintln!("{}", input.escape_ascii());
@@ -64,7 +72,7 @@ fn measured(input: &[u8], target: &impl Fn(&[u8]) -> bool) -> bool {
             eprintln!("panics: {}", input.escape_ascii());
             resume_unwind(payload);
         }
-        let bytes_max = BYTES_MAX + BYTES_PER_BYTE_MAX * input.len() as u64;
+        let bytes_max = bytes_max + BYTES_PER_BYTE_MAX * input.len() as u64;
         assert!(
             memory.bytes_max <= bytes_max,
             "uses {} bytes for {} bytes: {}",

@@ -7,8 +7,10 @@ use regex::bytes::{Regex, RegexBuilder};
 
 /// Go's own limit for `x{n}`.
 const REPEAT_MAX: u32 = 1000;
-/// Memory that one compiled expression may take.
+/// The largest automaton of an expression. Compiling it briefly takes up to five times as much memory.
 pub const BYTES_MAX: usize = 10 << 20;
+/// The largest cache of states that searches keep for each direction.
+const STATE_CACHE_BYTES_MAX: usize = 2 << 20;
 /// The longest text of an expression.
 const TEXT_BYTES_MAX: usize = 32 << 10;
 /// Groups and repetitions within each other: compiling them takes stack.
@@ -38,17 +40,52 @@ pub const TOO_LARGE: &str = "error parsing regexp: expression too large";
 /// # Errors
 /// Why Go refuses it, or that its text is too long.
 pub fn compile_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, String> {
+    build(pattern, bytes_max, Groups::Capturing)
+}
+
+/// As [`compile`], but no group captures. Use it for expressions that users write: with captures, a search can take memory for
+/// each combination of a group and a state, which is gigabytes for a few thousand groups.
+///
+/// # Errors
+/// As [`compile`].
+pub fn matcher(pattern: &str) -> Result<Regex, String> {
+    matcher_within(pattern, BYTES_MAX)?.ok_or_else(|| TOO_LARGE.to_owned())
+}
+
+/// As [`compile_within`], but no group captures.
+///
+/// # Errors
+/// As [`compile_within`].
+pub fn matcher_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, String> {
+    build(pattern, bytes_max, Groups::Plain)
+}
+
+/// An estimate of the memory that a result of [`matcher_within`] keeps: an automaton and a state cache for each direction, and
+/// the tables of the other search engines.
+pub const fn bytes_kept(bytes_max: usize) -> usize {
+    4 * bytes_max + (512 << 10)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Groups {
+    Capturing,
+    Plain,
+}
+
+fn build(pattern: &str, bytes_max: usize, groups: Groups) -> Result<Option<Regex>, String> {
     if pattern.len() > TEXT_BYTES_MAX {
         return Err(format!("{TOO_LARGE}: {} bytes, but at most {TEXT_BYTES_MAX} are allowed", pattern.len()));
     }
-    let translated = translate(pattern).map_err(|why| format!("error parsing regexp: {why}"))?;
+    let translated = translate(pattern, groups).map_err(|why| format!("error parsing regexp: {why}"))?;
     let categories = translated.matches(r"\p{").count() + translated.matches(r"\P{").count();
     if categories > CATEGORIES_MAX {
         return Err(format!(
             "error parsing regexp: {categories} Unicode classes, but at most {CATEGORIES_MAX} are allowed"
         ));
     }
-    match RegexBuilder::new(&translated).size_limit(bytes_max).nest_limit(DEPTH_MAX).build() {
+    let mut builder = RegexBuilder::new(&translated);
+    builder.size_limit(bytes_max).dfa_size_limit(bytes_max.min(STATE_CACHE_BYTES_MAX)).nest_limit(DEPTH_MAX);
+    match builder.build() {
         Ok(regex) => Ok(Some(regex)),
         Err(regex::Error::CompiledTooBig(_)) => Ok(None),
         // The text shows the translated expression in several lines; the last one has the reason.
@@ -61,7 +98,7 @@ pub fn compile_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, 
 }
 
 /// The expression in the syntax of `regex`.
-fn translate(pattern: &str) -> Result<String, String> {
+fn translate(pattern: &str, groups: Groups) -> Result<String, String> {
     let mut reader = Reader { rest: pattern };
     let mut out = String::with_capacity(pattern.len() + 8);
     while let Some(c) = reader.read() {
@@ -81,6 +118,9 @@ fn translate(pattern: &str) -> Result<String, String> {
                 out.push('(');
                 if let Some(group) = reader.rest.strip_prefix('?') {
                     check_group(group)?;
+                }
+                if groups == Groups::Plain && (!reader.rest.starts_with('?') || skip_name(&mut reader)?) {
+                    out.push_str("?:");
                 }
             }
             c => out.push(c),
@@ -138,6 +178,21 @@ fn check_group(group: &str) -> Result<(), String> {
         None => Ok(()),
         Some((at, flag)) => Err(format!("invalid or unsupported Perl syntax: `(?{}`", &group[..at + flag.len_utf8()])),
     }
+}
+
+/// Reads the `?P<name>` or `?<name>` of a group, if it has one.
+fn skip_name(reader: &mut Reader<'_>) -> Result<bool, String> {
+    let group = reader.rest;
+    if !reader.skip("?P<") && !reader.skip("?<") {
+        return Ok(false);
+    }
+    // Go allows only ASCII letters, digits and `_`, but stored schemas may have any name that `regex` allows.
+    let length = reader.rest.find(|c: char| !c.is_alphanumeric() && !"_.[]".contains(c)).unwrap_or(reader.rest.len());
+    if reader.take(length).is_empty() || !reader.skip(">") {
+        let end = group.find('>').map_or(group.len(), |at| at + 1);
+        return Err(format!("invalid named capture: `({}`", &group[..end]));
+    }
+    Ok(true)
 }
 
 /// What comes behind a backslash, outside of a class.
@@ -289,7 +344,10 @@ mod tests {
     use super::*;
 
     fn matches(pattern: &str, text: &str) -> bool {
-        compile(pattern).unwrap_or_else(|why| panic!("{pattern}: {why}")).is_match(text.as_bytes())
+        let [with_captures, plain] = [compile, matcher]
+            .map(|build| build(pattern).unwrap_or_else(|why| panic!("{pattern}: {why}")).is_match(text.as_bytes()));
+        assert_eq!(with_captures, plain, "{pattern} {text}");
+        plain
     }
 
     #[test]
@@ -319,6 +377,14 @@ mod tests {
     }
 
     #[test]
+    fn the_groups_of_a_matcher_do_not_capture() {
+        let pattern = r"^(a)(?P<b>b)(?<c.d>c|(d))(?i:e)[(]\(()$";
+        let [with_captures, plain] = [compile, matcher].map(|build| build(pattern).unwrap());
+        assert_eq!((with_captures.captures_len(), plain.captures_len()), (6, 1));
+        assert!(plain.is_match(b"abdE((") && !plain.is_match(b"abcdE(("));
+    }
+
+    #[test]
     fn too_many_unicode_classes_are_refused_before_they_are_expanded() {
         let error = compile(&r"\pL[\PN]".repeat(501)).unwrap_err();
         assert_eq!(error, "error parsing regexp: 1002 Unicode classes, but at most 1000 are allowed");
@@ -327,10 +393,28 @@ mod tests {
     #[test]
     fn what_go_refuses_is_refused() {
         for pattern in [
-            "(?=a)", "(?<=a)", "(?x)a", r"\1", r"\Z", r"\u0041", "a{1001}", "a{3,2}", "[a", "[z-a]", "(", "*", r"\",
-            "[", "[^",
+            "(?=a)",
+            "(?<=a)",
+            "(?x)a",
+            r"\1",
+            r"\Z",
+            r"\u0041",
+            "a{1001}",
+            "a{3,2}",
+            "[a",
+            "[z-a]",
+            "(",
+            "*",
+            r"\",
+            "[",
+            "[^",
+            "(?P<>a)",
+            "(?P<a b>a)",
+            "(?<a",
+            "(*)",
+            "(?P<a>*)",
         ] {
-            assert!(compile(pattern).is_err(), "{pattern}");
+            assert!(compile(pattern).is_err() && matcher(pattern).is_err(), "{pattern}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, sync::LazyLock};
 
-use fuzzing::fuzz;
+use fuzzing::{fuzz, fuzz_within};
 use model::{
     cron, int_or_percent,
     job::Indexes,
@@ -138,8 +138,9 @@ fn schemas_and_patterns_hold_for_any_object() {
         true
     });
     let patterns = [r"^(a|bc*)+\d{2,30}$", r"[[:alpha:]_-]+\Q.*\E(?i:x)", r"(?P<name>\pL+?)|\x{10FFFF}"];
-    fuzz(&patterns, &["{1000}", "(?s)", "*", "+", "|", "[^", "&&", "\\b", "\\8"], |bytes| {
-        re2::compile(text(bytes)).is_ok_and(|pattern| pattern.is_match(&[b'a'; 1000]) || !pattern.as_str().is_empty())
+    let words = &["{1000}", "(?s)", "*", "+", "|", "[^", "&&", "\\b", "\\8"];
+    fuzz_within(5 * re2::BYTES_MAX as u64, &patterns, words, |bytes| {
+        re2::matcher(text(bytes)).is_ok_and(|pattern| pattern.is_match(&[b'a'; 1000]) || !pattern.as_str().is_empty())
     });
 }
 

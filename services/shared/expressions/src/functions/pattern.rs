@@ -46,6 +46,17 @@ struct Cache {
     bytes: usize,
 }
 
+impl Cache {
+    fn insert(&mut self, pattern: &str, compiled: Compiled) {
+        let bytes = re2::bytes_kept(compiled.1);
+        if self.bytes + bytes > CACHED_BYTES_MAX {
+            *self = Self::default();
+        }
+        self.bytes += bytes;
+        self.patterns.insert(pattern.to_owned(), compiled);
+    }
+}
+
 /// Why a pattern is none. Quick: a large one is compiled only when it is used, where that has a cost.
 pub(super) fn problem(pattern: &str) -> Option<String> {
     if cached(pattern).is_some() { None } else { compile_within(pattern, SIZES[0]).err() }
@@ -73,14 +84,9 @@ fn compile(pattern: &str, meter: &Meter) -> std::result::Result<Compiled, Fault>
 }
 
 fn compile_within(pattern: &str, size: usize) -> std::result::Result<Option<Compiled>, String> {
-    let Some(regex) = re2::compile_within(pattern, size)? else { return Ok(None) };
+    let Some(regex) = re2::matcher_within(pattern, size)? else { return Ok(None) };
     let compiled = (Arc::new(regex), size);
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    if cache.bytes + size > CACHED_BYTES_MAX {
-        *cache = Cache::default();
-    }
-    cache.bytes += size;
-    cache.patterns.insert(pattern.to_owned(), compiled.clone());
+    CACHE.lock().unwrap_or_else(PoisonError::into_inner).insert(pattern, compiled.clone());
     Ok(Some(compiled))
 }
 
@@ -103,4 +109,25 @@ fn find_all<'a>(args: &[Value<'a>], meter: &Meter) -> Result<'a> {
         found.push(Value::text(part));
     }
     Ok(Value::list(found))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_counts_the_memory_of_searches_too() {
+        let (mut cache, regex) = (Cache::default(), Arc::new(re2::matcher("a").unwrap()));
+        let lengths = (0..1000).map(|index| {
+            cache.insert(&index.to_string(), (regex.clone(), SIZES[0]));
+            cache.patterns.len()
+        });
+        assert_eq!(lengths.max(), Some(341));
+    }
+
+    #[test]
+    fn groups_do_not_capture() {
+        let (regex, _) = compile_within("(a)(?P<b>b)", SIZES[0]).unwrap().unwrap();
+        assert_eq!(regex.captures_len(), 1);
+    }
 }

@@ -148,7 +148,7 @@ fn validate_values(schema: &JsonSchemaProps, skips_any_of: bool, skips_first: bo
         }
     }
     if !schema.pattern.is_empty()
-        && let Err(why) = re2::compile(&schema.pattern)
+        && let Err(why) = re2::matcher(&schema.pattern)
     {
         let detail = format!("must be a valid regular expression, but isn't: {why}");
         causes.invalid(format!("{field}.pattern"), &schema.pattern, detail);

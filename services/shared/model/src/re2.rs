@@ -29,7 +29,18 @@ const CLASSES: &[&str] = &[
 /// # Errors
 /// Why Go refuses it, or that it takes too much memory.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
-    compile_within(pattern, BYTES_MAX)?.ok_or_else(|| TOO_LARGE.to_owned())
+    build(pattern, BYTES_MAX, Groups::Capturing).map_err(|error| error.to_string())
+}
+
+/// Why an expression was not compiled.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Go rejects it, or it exceeds a fixed limit.
+    #[error("error parsing regexp: {0}")]
+    Invalid(String),
+    /// Its automaton exceeds the memory that the caller allows.
+    #[error("{TOO_LARGE}")]
+    TooLarge,
 }
 
 /// Why an expression that takes more than [`BYTES_MAX`] is refused.
@@ -40,7 +51,11 @@ pub const TOO_LARGE: &str = "error parsing regexp: expression too large";
 /// # Errors
 /// Why Go refuses it, or that its text is too long.
 pub fn compile_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, String> {
-    build(pattern, bytes_max, Groups::Capturing)
+    match build(pattern, bytes_max, Groups::Capturing) {
+        Ok(regex) => Ok(Some(regex)),
+        Err(Error::TooLarge) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// As [`compile`], but no group captures. Use it for expressions that users write: with captures, a search can take memory for
@@ -48,15 +63,15 @@ pub fn compile_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, 
 ///
 /// # Errors
 /// As [`compile`].
-pub fn matcher(pattern: &str) -> Result<Regex, String> {
-    matcher_within(pattern, BYTES_MAX)?.ok_or_else(|| TOO_LARGE.to_owned())
+pub fn matcher(pattern: &str) -> Result<Regex, Error> {
+    matcher_within(pattern, BYTES_MAX)
 }
 
-/// As [`compile_within`], but no group captures.
+/// As [`matcher`], with another memory limit.
 ///
 /// # Errors
-/// As [`compile_within`].
-pub fn matcher_within(pattern: &str, bytes_max: usize) -> Result<Option<Regex>, String> {
+/// [`Error::TooLarge`] if it takes more than `bytes_max`, or else [`Error::Invalid`].
+pub fn matcher_within(pattern: &str, bytes_max: usize) -> Result<Regex, Error> {
     build(pattern, bytes_max, Groups::Plain)
 }
 
@@ -72,27 +87,26 @@ enum Groups {
     Plain,
 }
 
-fn build(pattern: &str, bytes_max: usize, groups: Groups) -> Result<Option<Regex>, String> {
+fn build(pattern: &str, bytes_max: usize, groups: Groups) -> Result<Regex, Error> {
     if pattern.len() > TEXT_BYTES_MAX {
-        return Err(format!("{TOO_LARGE}: {} bytes, but at most {TEXT_BYTES_MAX} are allowed", pattern.len()));
+        let why = format!("expression too large: {} bytes, but at most {TEXT_BYTES_MAX} are allowed", pattern.len());
+        return Err(Error::Invalid(why));
     }
-    let translated = translate(pattern, groups).map_err(|why| format!("error parsing regexp: {why}"))?;
+    let translated = translate(pattern, groups).map_err(Error::Invalid)?;
     let categories = translated.matches(r"\p{").count() + translated.matches(r"\P{").count();
     if categories > CATEGORIES_MAX {
-        return Err(format!(
-            "error parsing regexp: {categories} Unicode classes, but at most {CATEGORIES_MAX} are allowed"
-        ));
+        return Err(Error::Invalid(format!("{categories} Unicode classes, but at most {CATEGORIES_MAX} are allowed")));
     }
     let mut builder = RegexBuilder::new(&translated);
     builder.size_limit(bytes_max).dfa_size_limit(bytes_max.min(STATE_CACHE_BYTES_MAX)).nest_limit(DEPTH_MAX);
     match builder.build() {
-        Ok(regex) => Ok(Some(regex)),
-        Err(regex::Error::CompiledTooBig(_)) => Ok(None),
+        Ok(regex) => Ok(regex),
+        Err(regex::Error::CompiledTooBig(_)) => Err(Error::TooLarge),
         // The text shows the translated expression in several lines; the last one has the reason.
         Err(error) => {
             let text = error.to_string();
             let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            Err(format!("error parsing regexp: {reason}: `{pattern}`"))
+            Err(Error::Invalid(format!("{reason}: `{pattern}`")))
         }
     }
 }
@@ -344,8 +358,8 @@ mod tests {
     use super::*;
 
     fn matches(pattern: &str, text: &str) -> bool {
-        let [with_captures, plain] = [compile, matcher]
-            .map(|build| build(pattern).unwrap_or_else(|why| panic!("{pattern}: {why}")).is_match(text.as_bytes()));
+        let [with_captures, plain] = [compile(pattern), matcher(pattern).map_err(|error| error.to_string())]
+            .map(|regex| regex.unwrap_or_else(|why| panic!("{pattern}: {why}")).is_match(text.as_bytes()));
         assert_eq!(with_captures, plain, "{pattern} {text}");
         plain
     }
@@ -379,7 +393,7 @@ mod tests {
     #[test]
     fn the_groups_of_a_matcher_do_not_capture() {
         let pattern = r"^(a)(?P<b>b)(?<c.d>c|(d))(?i:e)[(]\(()$";
-        let [with_captures, plain] = [compile, matcher].map(|build| build(pattern).unwrap());
+        let [with_captures, plain] = [compile(pattern).unwrap(), matcher(pattern).unwrap()];
         assert_eq!((with_captures.captures_len(), plain.captures_len()), (6, 1));
         assert!(plain.is_match(b"abdE((") && !plain.is_match(b"abcdE(("));
     }

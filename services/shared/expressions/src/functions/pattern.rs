@@ -84,7 +84,11 @@ fn compile(pattern: &str, meter: &Meter) -> std::result::Result<Compiled, Fault>
 }
 
 fn compile_within(pattern: &str, size: usize) -> std::result::Result<Option<Compiled>, String> {
-    let Some(regex) = re2::matcher_within(pattern, size)? else { return Ok(None) };
+    let regex = match re2::matcher_within(pattern, size) {
+        Ok(regex) => regex,
+        Err(re2::Error::TooLarge) => return Ok(None),
+        Err(error) => return Err(error.to_string()),
+    };
     let compiled = (Arc::new(regex), size);
     CACHE.lock().unwrap_or_else(PoisonError::into_inner).insert(pattern, compiled.clone());
     Ok(Some(compiled))

@@ -45,7 +45,7 @@ impl Pattern {
     /// # Errors
     /// Why the pattern is none.
     pub fn is_match(&self, text: &str) -> Result<bool, &str> {
-        let compiled = self.0.compiled.get_or_init(|| re2::matcher(&self.0.source));
+        let compiled = self.0.compiled.get_or_init(|| re2::matcher(&self.0.source).map_err(|error| error.to_string()));
         compiled.as_ref().map(|regex| regex.is_match(text.as_bytes())).map_err(String::as_str)
     }
 }

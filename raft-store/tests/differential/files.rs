@@ -79,8 +79,14 @@ async fn check_users(channel: &Channel) {
 async fn filled(program: &str, rng: &mut Dice) -> (Etcd, Channel, Member, tempfile::TempDir) {
     let (etcd, theirs) = etcd_in(program, tempfile::tempdir().unwrap().into(), &WRITES_LATE).await;
     let (member, folder, ours) = ours(Engine::RocksDb).await;
-    compare(program, &theirs, &ours, rng, REQUESTS, &mut Counts::default()).await;
-    assert!(rng.compacted > 0);
+    // Some seeds take longer to reach a compaction that succeeds.
+    for _ in 0..10 {
+        compare(program, &theirs, &ours, rng, REQUESTS, &mut Counts::default()).await;
+        if rng.compacted > 0 {
+            break;
+        }
+    }
+    assert!(rng.compacted > 0, "the history must include a compaction");
     for channel in [&theirs, &ours] {
         Client(channel.clone(), None).enable_auth().await;
     }

@@ -265,6 +265,9 @@ async fn until_pod(
             Ok(request) => killed_at = request,
         }
         cluster.testbed.machine_mut(NODE).wait("forestay");
+        // A child shares the kubelet's locks until it executes its program, and strace can delay that.
+        let until_unlocked = "for lock in /var/lib/forestay/*lock; do flock --timeout 10 $lock true; done";
+        cluster.testbed.machine(NODE).run("sh", &["-ec", until_unlocked]);
         cluster.start_node(NODE);
     }
 }

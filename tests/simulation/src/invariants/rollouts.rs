@@ -147,7 +147,14 @@ impl Availability {
                 Some((after, generation)) if after.is_complete(generation) && ready(namespace) == after.replicas => {
                     self.0.insert(namespace.clone(), after.replicas - after.unavailable);
                 }
-                Some((after, _)) if after.replicas == before.replicas => {}
+                Some((after, generation)) if after.replicas == before.replicas => {
+                    let is_interrupted =
+                        generation != stored.meta.generation && !before.is_complete(stored.meta.generation);
+                    if is_interrupted && is_parallel(stored) {
+                        // As in Kubernetes, the update starts again at the highest ordinal and does not wait for lower ones.
+                        self.0.entry(namespace.clone()).and_modify(|min| *min -= 1);
+                    }
+                }
                 _ => _ = self.0.remove(namespace),
             }
         }
@@ -164,6 +171,11 @@ impl Availability {
         }
         Ok(())
     }
+}
+
+fn is_parallel(stored: &Stored) -> bool {
+    let spec = stored.get::<StatefulSet>().and_then(|set| set.spec.as_ref());
+    spec.is_some_and(|spec| spec.pod_management_policy == "Parallel")
 }
 
 /// Evictions leave a mark, and users delete pods in no other way.

@@ -227,6 +227,23 @@ fn a_rollout_leaves_enough_pods_ready() {
 }
 
 #[test]
+fn only_an_interrupted_parallel_update_may_delete_a_second_pod() {
+    let updated = |policy: &str, generations: i64| {
+        let set = |generation: i64| {
+            let status = json!({"observedGeneration": 1, "replicas": 3, "updatedReplicas": 3, "availableReplicas": 3});
+            let spec = json!({"replicas": 3, "podManagementPolicy": policy});
+            json!({"metadata": {"generation": generation}, "spec": spec, "status": status})
+        };
+        let started = twice::<Pod>(history().put::<StatefulSet>("app", set(1)), ready()).put::<Pod>("c", ready());
+        let changed = (1..=generations).fold(started, |history, number| history.put::<StatefulSet>("app", set(number)));
+        twice::<Pod>(changed, terminating(ready()))
+    };
+    updated("Parallel", 2).violates("unavailable");
+    updated("OrderedReady", 3).violates("unavailable");
+    updated("Parallel", 3).put::<Pod>("c", terminating(ready())).violates("unavailable");
+}
+
+#[test]
 fn work_that_is_left_is_not_convergence() {
     let empty = || json!({});
     History::default().put::<Secret>("a", empty()).ends_with(&[], "outlived its namespace");

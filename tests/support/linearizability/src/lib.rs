@@ -12,6 +12,7 @@
 mod etcd;
 mod linearizability;
 mod model;
+mod observations;
 mod recorder;
 mod replay;
 mod watch;
@@ -22,6 +23,7 @@ mod tests;
 use std::fmt;
 
 pub use etcd::EtcdRequest;
+use observations::Observations;
 pub use recorder::{OperationId, Recorder, WatchId};
 pub use replay::Replay;
 
@@ -291,7 +293,9 @@ impl std::error::Error for Violation {}
 /// The first violation found.
 pub fn check(history: &History) -> Result<Replay, Violation> {
     watch::check_puts_were_requested(history)?;
-    let order = linearizability::linearize(history)?;
+    // If no order agrees with all watches and reads, one that explains only the responses shows which guarantee is broken.
+    let order = linearizability::linearize(history, &Observations::of(history))
+        .or_else(|_| linearizability::linearize(history, &Observations::default()))?;
     let replay = Replay::new(history, &order)?;
     for watch in &history.watches {
         watch::check(watch, &replay)?;

@@ -10,7 +10,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::{Event, EventKind, Guarantee, History, Operation, Request, Response, Violation, WriteOp, model::State};
+use super::{
+    Event, EventKind, Guarantee, History, Observations, Operation, Request, Response, Violation, WriteOp, model::State,
+};
 
 /// States to visit before the search gives up: an incorrect history may leave many orders of lost requests to try.
 const STATES_MAX: usize = 2_000_000;
@@ -189,11 +191,12 @@ struct Longest {
     candidates: Vec<usize>,
 }
 
-/// Indexes of the operations in an order that explains all responses. Lost operations that it does not need are left out.
+/// Indexes of the operations in an order that explains all responses and `observations`. Lost operations that it does not
+/// need are left out.
 ///
 /// # Errors
 /// If there is no such order, or it was not found within [`STATES_MAX`] states.
-pub fn linearize(history: &History) -> Result<Vec<usize>, Violation> {
+pub fn linearize(history: &History, observations: &Observations<'_>) -> Result<Vec<usize>, Violation> {
     let operations = &history.operations;
     let evidence = Evidence::of(history);
     let relevant: Vec<bool> = operations.iter().map(is_relevant).collect();
@@ -209,13 +212,13 @@ pub fn linearize(history: &History) -> Result<Vec<usize>, Violation> {
     let duplicates = duplicates_of_lost(operations);
     let mut expected = ExpectedRevisions::of(operations, &list);
     let (mut position, mut phase) = (list.next[HEAD], Phase::Completed);
-    while unexplained > 0 || state.revision < evidence.last_seen() {
+    while unexplained > 0 || state.revision < evidence.last_seen().max(observations.last_read()) {
         match list.at(position) {
             Some(Entry::Call(index)) => {
                 let operation = &operations[index];
                 let is_tried =
                     Phase::of(operation) == phase && duplicates[index].is_none_or(|duplicate| is_linearized[duplicate]);
-                let next = if is_tried { step(&state, index, operation, &evidence) } else { None };
+                let next = if is_tried { step(&state, index, operation, &evidence, observations) } else { None };
                 let next = next.filter(|next| next.revision == state.revision || expected.may_leave(state.revision));
                 let next = next.filter(|next| visited.insert((set_hash ^ operation_hash(index), next.fingerprint())));
                 let Some(next) = next else {
@@ -257,12 +260,21 @@ pub fn linearize(history: &History) -> Result<Vec<usize>, Violation> {
     Ok(linearized.into_iter().map(|(index, _)| index).collect())
 }
 
-fn step(state: &State, index: usize, operation: &Operation, evidence: &Evidence) -> Option<State> {
+fn step(
+    state: &State,
+    index: usize,
+    operation: &Operation,
+    evidence: &Evidence,
+    observations: &Observations<'_>,
+) -> Option<State> {
     let events = state.events_of(&operation.request);
     if !events.is_empty() && !evidence.allows(index, state.revision + 1, &events) {
         return None;
     }
     let next = state.step(&operation.request, &operation.response)?;
+    if !events.is_empty() && !observations.agree(&events, &next) {
+        return None;
+    }
     // A lost request without effect needs no place in the order.
     let has_changed = next.revision > state.revision || next.compacted > state.compacted;
     (has_changed || operation.response != Response::Unknown).then_some(next)

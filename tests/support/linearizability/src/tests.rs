@@ -30,6 +30,11 @@ fn delete(key: &str) -> Request {
     Request::Write { precondition: None, ops: vec![WriteOp::Delete(Range::one(key))] }
 }
 
+fn delete_range(key: &str, end: &str) -> Request {
+    let range = Range { key: key.to_owned(), end: Some(end.to_owned()) };
+    Request::Write { precondition: None, ops: vec![WriteOp::Delete(range)] }
+}
+
 /// Executes `request` on a correct store.
 fn execute(state: &mut State, states: &mut Vec<State>, events: &mut Vec<Vec<Event>>, request: &Request) -> Response {
     let kvs = |state: &State, range: &Range| state.kvs.values().filter(|kv| range.contains(&kv.key)).cloned().collect();
@@ -90,6 +95,8 @@ fn valid_history(seed: u64, count: usize) -> History {
                 serializable: false,
             },
             9 if random.below(8) == 0 => Request::Compact { revision: state.revision },
+            // Lost range deletes can often replace each other, so the search is exponential in their number.
+            10 if count <= 300 => delete_range(&key, &format!("k{}", random.below(7))),
             _ => get(&key),
         };
         pending.push_back((recorder.invoke(number % 8, request.clone()), request, None));
@@ -402,6 +409,53 @@ fn a_previous_value_may_be_missing_after_a_lost_compaction() {
     };
     assert_eq!(with_compaction(3), None);
     assert_eq!(with_compaction(2), Some(Guarantee::PrevKv));
+}
+
+/// Revision 4 is made by one of two lost deletes: the first removes a and b, the second only a. Revision 5 writes b.
+fn after_lost_deletes(reads: Vec<Operation>, watches: Vec<Watch>) -> Option<Guarantee> {
+    let writes = vec![
+        done(0, 0, 1, put("a", "1"), wrote(2)),
+        done(0, 2, 3, put("b", "1"), wrote(3)),
+        lost(1, 4, delete_range("a", "c")),
+        lost(2, 5, delete_range("a", "b")),
+        done(0, 6, 7, put("b", "2"), wrote(5)),
+    ];
+    let history = History { operations: [writes, reads].concat(), watches, ..History::default() };
+    check(&history).err().map(|violation| violation.guarantee)
+}
+
+#[test]
+fn watches_decide_which_lost_delete_happened() {
+    let with = |start, events: &[&Event]| {
+        let messages = vec![Message::Events { events: events.iter().copied().cloned().collect(), more: false }];
+        after_lost_deletes(Vec::new(), vec![Watch { client: 3, options: WatchOptions::all(start), messages }])
+    };
+    let (a, b) = (kv("a", "1", 2, 2, 1), kv("b", "1", 3, 3, 1));
+    let deleted = |previous: Kv| event(EventKind::Delete, kv(&previous.key, "", 0, 4, 0), Some(previous));
+    let changed = event(EventKind::Put, kv("b", "2", 3, 5, 2), Some(b.clone()));
+    let created = event(EventKind::Put, kv("b", "2", 5, 5, 1), None);
+    let (a, b) = (deleted(a), deleted(b));
+    assert_eq!(with(4, &[&a]), None);
+    assert_eq!(with(4, &[&a, &changed]), None);
+    assert_eq!(with(4, &[&a, &b, &created]), None);
+    assert_eq!(with(5, &[&changed]), None);
+    // Neither delete explains these.
+    assert_eq!(with(4, &[&a, &b, &changed]), Some(Guarantee::IsCreate));
+    assert_eq!(with(4, &[&a, &created]), Some(Guarantee::Atomic));
+}
+
+#[test]
+fn reads_decide_which_lost_delete_happened() {
+    let with = |at, revision, kvs: &[Kv]| {
+        let read = Request::Get { range: Range::all(), revision: at, serializable: at == 0 };
+        after_lost_deletes(vec![done(3, 8, 9, read, got(revision, kvs))], Vec::new())
+    };
+    assert_eq!(with(4, 5, &[]), None);
+    assert_eq!(with(4, 5, &[kv("b", "1", 3, 3, 1)]), None);
+    assert_eq!(with(0, 4, &[kv("b", "1", 3, 3, 1)]), None);
+    // Both happened.
+    assert_eq!(with(0, 6, &[]), None);
+    assert_eq!(with(4, 5, &[kv("a", "1", 2, 2, 1)]), Some(Guarantee::Snapshot));
 }
 
 #[test]

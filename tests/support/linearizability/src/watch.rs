@@ -13,7 +13,7 @@ impl Watch {
     }
 
     /// The first revision that this watch must send; `None` before it was created.
-    fn first_revision(&self) -> Option<i64> {
+    pub(super) fn first_revision(&self) -> Option<i64> {
         if self.options.start > 0 {
             return Some(self.options.start);
         }

@@ -132,7 +132,14 @@ fn recreated_alone(state: &State, set: &ReplicaSet) -> Verdict {
 
 /// The ready pods that rollouts have to leave, by namespace: from when an owner is complete until it is scaled or deleted.
 #[derive(Default)]
-pub(super) struct Availability(BTreeMap<String, i32>);
+pub(super) struct Availability(BTreeMap<String, Floor>);
+
+struct Floor {
+    min: i32,
+    /// The update of a `Parallel` StatefulSet was interrupted. As in Kubernetes, it then starts again at the highest ordinal,
+    /// and does not wait for lower ones.
+    is_restarted: bool,
+}
 
 impl Availability {
     pub fn check(&mut self, step: Step<'_>) -> Verdict {
@@ -145,14 +152,16 @@ impl Availability {
             let after = change.after.as_ref().filter(|after| !is_deleting(&after.meta));
             match after.and_then(|after| Some((Rollout::of(after)?, after.meta.generation))) {
                 Some((after, generation)) if after.is_complete(generation) && ready(namespace) == after.replicas => {
-                    self.0.insert(namespace.clone(), after.replicas - after.unavailable);
+                    self.0.insert(
+                        namespace.clone(),
+                        Floor { min: after.replicas - after.unavailable, is_restarted: false },
+                    );
                 }
                 Some((after, generation)) if after.replicas == before.replicas => {
                     let is_interrupted =
                         generation != stored.meta.generation && !before.is_complete(stored.meta.generation);
                     if is_interrupted && is_parallel(stored) {
-                        // As in Kubernetes, the update starts again at the highest ordinal and does not wait for lower ones.
-                        self.0.entry(namespace.clone()).and_modify(|min| *min -= 1);
+                        self.0.entry(namespace.clone()).and_modify(|floor| floor.is_restarted = true);
                     }
                 }
                 _ => _ = self.0.remove(namespace),
@@ -160,17 +169,25 @@ impl Availability {
         }
         for (before, after) in step.changes::<Pod>() {
             let Some(lost) = before.filter(|pod| is_healthy(pod) && !after.is_some_and(is_healthy)) else { continue };
-            let Some(min) = self.0.get_mut(&lost.meta().namespace) else { continue };
+            let Some(floor) = self.0.get_mut(&lost.meta().namespace) else { continue };
             if after.is_none_or(is_deleted_by_owner) {
                 let left = ready(&lost.meta().namespace);
-                require!(left >= *min, "unavailable", lost, "is deleted, which leaves {left} of {min} ready pods");
+                let min = floor.min - if floor.is_restarted { unavailable_below(step.state, lost) } else { 0 };
+                require!(left >= min, "unavailable", lost, "is deleted, which leaves {left} of {min} ready pods");
             } else {
                 // The controller may not have seen this yet.
-                *min -= 1;
+                floor.min -= 1;
             }
         }
         Ok(())
     }
+}
+
+/// The number of lower ordinals without a ready pod.
+fn unavailable_below(state: &State, pod: &Pod) -> i32 {
+    let ordinal = |pod: &Pod| pod.meta().name.rsplit('-').next().and_then(|it| it.parse::<i32>().ok()).unwrap_or(0);
+    let lower = in_namespace::<Pod>(state, &pod.meta().namespace).filter(|other| ordinal(other) < ordinal(pod));
+    ordinal(pod) - count(lower.filter(|other| is_healthy(other)))
 }
 
 fn is_parallel(stored: &Stored) -> bool {

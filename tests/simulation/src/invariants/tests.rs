@@ -227,20 +227,26 @@ fn a_rollout_leaves_enough_pods_ready() {
 }
 
 #[test]
-fn only_an_interrupted_parallel_update_may_delete_a_second_pod() {
-    let updated = |policy: &str, generations: i64| {
+fn an_interrupted_parallel_update_waits_only_for_higher_ordinals() {
+    let updated = |policy: &str, generations: i64, deleted: &[i32]| {
         let set = |generation: i64| {
             let status = json!({"observedGeneration": 1, "replicas": 3, "updatedReplicas": 3, "availableReplicas": 3});
             let spec = json!({"replicas": 3, "podManagementPolicy": policy});
             json!({"metadata": {"generation": generation}, "spec": spec, "status": status})
         };
-        let started = twice::<Pod>(history().put::<StatefulSet>("app", set(1)), ready()).put::<Pod>("c", ready());
+        let pods = |history, ordinals: &[i32], pod: Value| {
+            let put = |history: History, ordinal| history.put::<Pod>(&format!("app-{ordinal}"), pod.clone());
+            ordinals.iter().fold(history, put)
+        };
+        let started = pods(history().put::<StatefulSet>("app", set(1)), &[0, 1, 2], ready());
         let changed = (1..=generations).fold(started, |history, number| history.put::<StatefulSet>("app", set(number)));
-        twice::<Pod>(changed, terminating(ready()))
+        pods(changed, deleted, terminating(ready()))
     };
-    updated("Parallel", 2).violates("unavailable");
-    updated("OrderedReady", 3).violates("unavailable");
-    updated("Parallel", 3).put::<Pod>("c", terminating(ready())).violates("unavailable");
+    assert_eq!(updated("Parallel", 3, &[1, 2]).violation, None);
+    updated("Parallel", 3, &[2, 1]).violates("unavailable");
+    updated("Parallel", 3, &[0, 2, 1]).violates("unavailable");
+    updated("Parallel", 2, &[1, 2]).violates("unavailable");
+    updated("OrderedReady", 3, &[1, 2]).violates("unavailable");
 }
 
 #[test]

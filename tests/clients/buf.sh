@@ -3,7 +3,7 @@
 
 # Puts buf and protoc-gen-es on PATH.
 need_buf() {
-    local buf=1.76.0 es=2.10.0
+    local buf=1.76.0 es=2.17.0
     local directory=$CARGO_TARGET_DIR/clients/buf-$buf-$es
     need_node
     if [ ! -e "$directory/installed" ]; then

@@ -39,6 +39,8 @@ jobs:
   stay-archives:
     needs: stay
     runs-on: ubuntu-24.04
+    env:
+      RUSTUP_TOOLCHAIN: "1.100"
     timeout-minutes: 20
     container: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
     steps:
@@ -49,6 +51,7 @@ jobs:
         with:
           pattern: stay-*
           path: bin
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
       - run: |
           for directory in bin/stay-*; do
             deploy/package-stay "${GITHUB_REF_NAME#v}" "${directory#bin/stay-}" "$directory"/stay* packages
@@ -88,7 +91,7 @@ jobs:
           name: binaries
           path: /tmp/binaries
       - name: Unpack the tested binaries
-        run: tar --extract --file /tmp/binaries/binaries.tar.zst --directory "$CARGO_TARGET_DIR" --exclude debug/deps
+        run: tar --extract --file /tmp/binaries/binaries.tar.zst --directory "$CARGO_TARGET_DIR" --exclude debug/build
       - run: tests/run release --report >>"$GITHUB_STEP_SUMMARY"
       - name: Check the packages against the results, add the installer and sign
         env:

@@ -21,6 +21,8 @@ env:
   CARGO_TARGET_DIR: /var/tmp/target
   FORESTAY_PGO: require
   LEVEL: ${{ inputs.level }}
+  # The image supplies Debian and rustup, which installs this version.
+  RUSTUP_TOOLCHAIN: "1.100"
   TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
 
 jobs:
@@ -59,9 +61,7 @@ jobs:
         with:
           path: |
             /usr/local/cargo/registry
-            /var/tmp/target/debug/.fingerprint
             /var/tmp/target/debug/build
-            /var/tmp/target/debug/deps
             /var/tmp/target/rocksdb-*/librocksdb.a
           key: build-${{ inputs.level }}-${{ runner.arch }}-${{ hashFiles('Cargo.*', 'deploy/lib/rocksdb.sh', '.github/workflows/tests.yml') }}
       - run: tests/run ${{ inputs.level == 'release' && 'build-release' || 'build' }}
@@ -114,7 +114,7 @@ jobs:
       - uses: ./.github/actions/prepare
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           micromamba-version: 2.0.5-0

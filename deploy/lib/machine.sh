@@ -41,8 +41,6 @@ step() {
 # shellcheck source=deploy/lib/rocksdb.sh
 . "$root/deploy/lib/rocksdb.sh"
 
-need_node() { need_programs node npm; }
-
 # machine_architecture: prints the name that Debian and OCI images use.
 machine_architecture() { uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/'; }
 
@@ -64,7 +62,7 @@ choose_architecture() {
 # need_cross_compilers: Rust and GCC for the chosen architecture.
 need_cross_compilers() {
     [ -d "$(rustc --print target-libdir --target "$rust_target")" ] ||
-        fail "Rust's library for $rust_target is missing. With rustup: rustup target add $rust_target. With Debian's Rust: dpkg --add-architecture $architecture; apt update; apt install libstd-rust-web-dev:$architecture"
+        fail "Rust's library for $rust_target is missing. Install it with: rustup target add $rust_target"
     need_packages "g++-${processor//_/-}-linux-gnu"
     local name=${rust_target//-/_}
     # Debian's Snappy is that of this machine.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Finds programs and Rust. What is missing is installed with apt; elsewhere the install command is printed. Sourced by machine.sh.
+# Finds programs, Rust and Node.js. Missing programs are installed with apt; elsewhere the install command is printed. Sourced by machine.sh.
 
 # Prerequisites whose package has another name. Columns: prerequisite, apt-get, dnf, zypper, pacman.
 package_names='
@@ -16,7 +16,6 @@ ld.lld          lld            lld             lld             lld
 libc-headers    libc6-dev      glibc-devel     glibc-devel     glibc
 libclang        libclang-dev   clang-devel     clang-devel     clang
 nft             nftables       nftables        nftables        nftables
-node            nodejs         nodejs          nodejs-default  nodejs
 ps              procps         procps-ng       procps          procps-ng
 redis-check-rdb redis-tools    redis           redis           redis
 '
@@ -136,8 +135,6 @@ need_rust() {
     minimum=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml")
     need_programs "${build_prerequisites[@]}"
     select_rust "$minimum" && return
-    if apt_offers rustc-web; then need_packages rustc-web cargo-web; fi
-    select_rust "$minimum" && return
     local remedy="curl --proto '=https' -sSf https://sh.rustup.rs | sh"
     if has rustup || [ -n "$(sudo_user_toolchain)" ]; then remedy="rustup update stable && rustup default stable"; fi
     fail "Rust $minimum or newer is needed (found: $(rustc --version 2>/dev/null || echo none)). Install it with: $remedy"
@@ -161,4 +158,12 @@ sudo_user_toolchain() {
     local home
     [ -n "${SUDO_USER:-}" ] && home=$(getent passwd "$SUDO_USER" | cut -d: -f6) || return 0
     runuser -u "$SUDO_USER" -- env HOME="$home" PATH="$home/.cargo/bin:$PATH" rustup which rustc 2>/dev/null || true
+}
+
+need_node() {
+    local minimum found
+    minimum=$(sed -n 's/.*"node": ">=\([0-9]*\)".*/\1/p' "$root/clients/typescript/package.json")
+    found=$(node --version 2>/dev/null) || found=
+    has npm && version_at_least "${found#v}" "$minimum" && return
+    fail "Node.js $minimum or newer is needed, with npm (found: ${found:-none}). Install it from https://nodejs.org"
 }

@@ -78,6 +78,6 @@ compile_rocksdb() {
     # The source lacks an include that GCC 13 and newer need.
     ROCKSDB_COMPILE=1 CXXFLAGS="-include cstdint ${CXXFLAGS:-}" CARGO_PROFILE_RELEASE_OPT_LEVEL=$2 \
         cargo build --locked --release "${target[@]}" -p librocksdb-sys --target-dir "$directory/build"
-    mv "$directory"/build/${cross:+$rust_target/}release/build/librocksdb-sys-*/out/librocksdb.a "$directory/"
+    mv "$directory"/build/${cross:+$rust_target/}release/build/librocksdb-sys/*/out/librocksdb.a "$directory/"
     rm -rf "$directory/build"
 }

@@ -11,7 +11,7 @@ use proto::{
     mvccpb::KeyValue,
 };
 use raft_store::{Engine, Member, Options};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 /// Keys with zero bytes and their neighbors, which test the escaping; and keys outside the lists.
 const KEYS: [&[u8]; 12] =

@@ -17,7 +17,7 @@ use raft_store::{
     engine::{DataDir, MemoryDataDir},
     state_machine::layout,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tonic::{Code, Status};
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
+use digest_io::IoWrapper;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -86,9 +87,9 @@ impl Store {
     }
 
     fn put(&self, file: &Path) -> io::Result<Blob> {
-        let mut hasher = Sha256::new();
+        let mut hasher = IoWrapper(Sha256::new());
         let size = io::copy(&mut File::open(file)?, &mut hasher)?;
-        let hash = hex::encode(hasher.finalize());
+        let hash = hex::encode(hasher.0.finalize());
         let folder = self.0.join("blobs/sha256").join(&hash[..2]).join(&hash);
         fs::create_dir_all(&folder)?;
         fs::copy(file, folder.join("data"))?;

@@ -82,7 +82,5 @@ with_docker() {
 # need_component fmt|clippy: ends the job as skipped if Cargo lacks it.
 need_component() {
     need_rust
-    # Debian packages Rust without its tools. Its clippy is newer than the one that this code is checked with.
-    if [ "$1" = fmt ] && [[ $(dpkg -S "$(command -v rustc)" 2>/dev/null) = rustc-web:* ]]; then need_packages rustfmt-web; fi
     cargo "$1" --version || exec tests/support/skips/skip "$1" "cargo $1 is not installed"
 }

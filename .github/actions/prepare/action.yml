@@ -12,7 +12,7 @@ runs:
       run: |
         git config --global --add safe.directory '*'
         mount --make-rshared /
-        rustup component add clippy rustfmt llvm-tools
+        rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt,llvm-tools --no-self-update
         apt-get update -q
         apt-get install -yq --no-install-recommends zstd
         mkdir -p "$CARGO_TARGET_DIR/tmp"

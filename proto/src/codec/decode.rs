@@ -430,7 +430,7 @@ impl<'a> Decoder<'a> {
         };
         LENIENT.decode(joined.as_bytes()).or_else(|error| {
             let at = match error {
-                DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+                DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
                 DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => joined.len(),
             };
             self.invalid(&text, &format!("illegal base64 data at input byte {at}"))

@@ -4,6 +4,9 @@
 //! was not flushed and is rebuilt from the log. This crate knows nothing about Raft, revisions or user keys.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+// See Cargo.toml.
+use zstd as _;
+
 mod data_dir;
 mod data_dir_check;
 mod disk_space;

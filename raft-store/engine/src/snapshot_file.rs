@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use digest_io::IoWrapper;
 use prost::Message;
 use proto::forestay::raft::v1::ArchiveHeader;
 use sha2::{Digest, Sha256};
@@ -217,9 +218,9 @@ pub fn open_snapshot_file(path: &Path, dir: &Path, checksum: Checksum) -> io::Re
         )));
     }
     let body = len - if has_checksum { CHECKSUM_BYTES as u64 } else { 0 };
-    let mut hasher = Sha256::new();
+    let mut hasher = IoWrapper(Sha256::new());
     io::copy(&mut (&mut file).take(body), &mut hasher)?;
-    let found: [u8; CHECKSUM_BYTES] = hasher.finalize().into();
+    let found: [u8; CHECKSUM_BYTES] = hasher.0.finalize().into();
     if checksum == Checksum::Required {
         let mut announced = [0; CHECKSUM_BYTES];
         file.read_exact(&mut announced)?;

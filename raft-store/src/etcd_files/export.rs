@@ -5,6 +5,7 @@ use std::{
     io::{self, BufWriter, Seek, Write},
 };
 
+use digest_io::IoWrapper;
 use prost::Message;
 use proto::{forestay::raft::v1::Position, mvccpb::KeyValue};
 use sha2::{Digest, Sha256};
@@ -44,10 +45,10 @@ pub fn export(view: &dyn View, position: &Position, file: &mut File) -> io::Resu
         .try_for_each(|empty| bolt.end_bucket(empty))?;
     bolt.finish()?;
 
-    let mut hasher = Sha256::new();
+    let mut hasher = IoWrapper(Sha256::new());
     file.rewind()?;
     io::copy(file, &mut hasher)?;
-    file.write_all(&hasher.finalize())?;
+    file.write_all(&hasher.0.finalize())?;
     Ok(position.revision)
 }
 

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use digest_io::IoWrapper;
 use prost::Message;
 use proto::{
     authpb::{Role, User},
@@ -101,7 +102,7 @@ fn open_stopped(dir: &Path) -> anyhow::Result<File> {
 fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
     let file_len = file.metadata()?.len();
     let has_checksum = file_len % 512 == CHECKSUM_BYTES;
-    let (len, mut hasher) = (file_len - if has_checksum { CHECKSUM_BYTES } else { 0 }, Sha256::new());
+    let (len, mut hasher) = (file_len - if has_checksum { CHECKSUM_BYTES } else { 0 }, IoWrapper(Sha256::new()));
     io::copy(&mut file.take(len), &mut hasher)?;
     if checksum == Checksum::Required {
         ensure!(
@@ -110,9 +111,9 @@ fn hash(file: &File, checksum: Checksum) -> anyhow::Result<(u64, Sha256)> {
         );
         let mut announced = [0; CHECKSUM_BYTES as usize];
         file.read_exact_at(&mut announced, len)?;
-        ensure!(announced[..] == hasher.clone().finalize()[..], "SHA-256 checksum mismatch: the file is corrupt");
+        ensure!(announced[..] == hasher.0.clone().finalize()[..], "SHA-256 checksum mismatch: the file is corrupt");
     }
-    Ok((len, hasher))
+    Ok((len, hasher.0))
 }
 
 fn check_version(bolt: &mut Bolt<&File>, meta: &Rows) -> anyhow::Result<()> {

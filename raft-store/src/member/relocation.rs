@@ -113,7 +113,7 @@ impl Member {
     ///
     /// Only for members that trust each other fully: whoever has a member's certificate can take the place of one that is down.
     pub async fn follow_moves(&self, suggested: impl Fn() -> Vec<String>) -> Infallible {
-        let Some(relocation) = &self.inner.relocation else { return std::future::pending().await };
+        let Some(relocation) = &self.inner.relocation else { std::future::pending::<!>().await };
         let mut read_at = Instant::now() + READ_INTERVAL;
         loop {
             let while_alone = self.raft_node().while_alone();

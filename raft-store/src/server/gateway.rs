@@ -166,7 +166,7 @@ impl Gateway {
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let path = PathAndQuery::try_from(path).map_err(|error| Status::internal(error.to_string()))?;
         let mut client = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
-        client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let Ok(()) = client.ready().await;
         Ok((client, path, DynamicCodec { output: method.output() }))
     }
 }

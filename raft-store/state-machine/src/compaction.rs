@@ -140,7 +140,7 @@ mod tests {
         etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op::Request},
         forestay::raft::v1::{Command, command::Action},
     };
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     use super::*;
     use engine::{Durability, Engine, Memory, Overlay, Visit};

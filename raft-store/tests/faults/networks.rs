@@ -6,7 +6,7 @@ use std::{
 };
 
 use process_runtime::tls::{Ca, Subject, Usage};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
     clients::Load,

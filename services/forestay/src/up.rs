@@ -63,7 +63,7 @@ pub fn init(settings: &Settings) -> Result<()> {
 async fn renew_certificates(context: &ProcessContext) -> Infallible {
     if context.is_supervised {
         // The parent process renews them.
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let renew = || make_certificates(&context.latest()).and_then(|()| write_kubeconfig(&context.settings));
     own_keys::keep_issued(context.current.subscribe(), &[context.settings.node_name()], renew).await

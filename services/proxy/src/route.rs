@@ -1,17 +1,15 @@
 //! Makes all Service addresses local with a single route. No interface needs thousands of addresses, packets to
 //! unused ones never leave the machine, and the node's own clients get the node's address as their source.
 
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    pin::Pin,
-};
+use std::{collections::BTreeSet, net::IpAddr, pin::Pin};
 
 use anyhow::{Context as _, bail};
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use ipnet::IpNet;
+use netfilter::netlink::dump;
 use netlink_packet_route::{
-    address::AddressAttribute,
+    AddressFamily,
+    address::{AddressAttribute, AddressMessage},
     route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType},
 };
 use objects::{
@@ -51,8 +49,7 @@ impl Routes {
             }
             warn!("{conflict}");
         }
-        let mut addresses = self.0.address().get().execute();
-        while let Some(address) = addresses.try_next().await.context("cannot list this machine's IP addresses")? {
+        for address in self.addresses().await? {
             for attribute in &address.attributes {
                 if let AddressAttribute::Address(ip) | AddressAttribute::Local(ip) = attribute
                     && services.contains(ip)
@@ -78,7 +75,7 @@ impl Routes {
 
     /// Makes a range local, with the node's address as source of its own connections. Without one the kernel chooses it.
     pub async fn install(&self, services: IpNet, node: Option<IpAddr>) -> anyhow::Result<()> {
-        let mut links = self.0.link().get().match_name("lo").execute();
+        let mut links = self.0.link().dump().match_name("lo").execute();
         let loopback = links
             .try_next()
             .await
@@ -86,21 +83,21 @@ impl Routes {
             .context("cannot find the loopback interface")?
             .header
             .index;
-        let route = RouteMessageBuilder::<IpAddr>::new()
+        let route = RouteMessageBuilder::<IpAddr>::new_static()
             .destination_prefix(services.network(), services.prefix_len())
-            .with_context(|| format!("cannot add a local route for {services}"))?
             .output_interface(loopback)
             .table_id(LOCAL_TABLE)
             .scope(RouteScope::Host)
             .kind(RouteType::Local)
             .protocol(PROTOCOL);
         let route = match node {
-            Some(node) => route
-                .pref_source(node)
-                .with_context(|| format!("cannot add a local route for {services} with source address {node}"))?,
+            Some(node) if Family::of(node) != Family::of_network(services) => {
+                bail!("cannot add a local route for {services}: the source address {node} is in another IP family")
+            }
+            Some(node) => route.pref_source(node),
             None => route,
         };
-        let add = self.0.route().add(route.build()).replace();
+        let add = self.0.route().replace(route.build());
         add.execute()
             .await
             .with_context(|| format!("cannot add a local route for {services} with source address {node:?}"))?;
@@ -122,7 +119,7 @@ impl Routes {
             }
         }
         match self.0.route().add(route.clone()).execute().await {
-            Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -nix::libc::EEXIST => Ok(()),
+            Err(rtnetlink::Error::NetlinkError(error)) if error.code == -nix::libc::EEXIST => Ok(()),
             other => other.with_context(|| format!("cannot add a local route for {address}")),
         }
     }
@@ -148,8 +145,7 @@ impl Routes {
     /// This node's addresses of the IP family of the Service range, without loopback, link-local ones of IPv6, and Service
     /// addresses.
     pub async fn own_addresses(&self, services: IpNet) -> anyhow::Result<BTreeSet<IpAddr>> {
-        let addresses: Vec<_> =
-            self.0.address().get().execute().try_collect().await.context("cannot list this machine's IP addresses")?;
+        let addresses = self.addresses().await?;
         let all = addresses.iter().flat_map(|address| &address.attributes).filter_map(|attribute| match attribute {
             AddressAttribute::Local(ip @ IpAddr::V4(_)) => Some(*ip),
             // An interface has an IPv6 address as its only one.
@@ -180,15 +176,15 @@ impl Routes {
     }
 
     async fn routes(&self, family: Family) -> anyhow::Result<Vec<RouteMessage>> {
-        let wanted = match family {
-            Family::IPv4 => RouteMessageBuilder::<Ipv4Addr>::new().build(),
-            Family::IPv6 => RouteMessageBuilder::<Ipv6Addr>::new().build(),
-        };
-        let asked = wanted.header.address_family;
-        let routes: Vec<RouteMessage> =
-            self.0.route().get(wanted).execute().try_collect().await.context("cannot list routes")?;
+        let family = if family == Family::IPv4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
+        let routes =
+            dump(|| self.0.route().dump().match_family(family).execute()).await.context("cannot list routes")?;
         // A kernel without IPv6 lists those that it has.
-        Ok(routes.into_iter().filter(|route| route.header.address_family == asked).collect())
+        Ok(routes.into_iter().filter(|route| route.header.address_family == family).collect())
+    }
+
+    async fn addresses(&self) -> anyhow::Result<Vec<AddressMessage>> {
+        dump(|| self.0.address().dump().execute()).await.context("cannot list this machine's IP addresses")
     }
 }
 

@@ -419,7 +419,7 @@ fn local_ranges(options: &Options) -> Vec<IpNet> {
 
 /// Restores the routes and IP forwarding after another program, such as a network manager, has removed them.
 async fn monitor_host(host_network: Option<&HostNetwork>, options: &Options, nodes: Cache<Node>) -> Infallible {
-    let Some(host_network) = host_network else { return std::future::pending().await };
+    let Some(host_network) = host_network else { std::future::pending::<!>().await };
     loop {
         tick::sleep(CHECK_INTERVAL).await;
         if let Err(error) = host_network.restore(options, &nodes).await {

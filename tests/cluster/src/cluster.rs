@@ -190,9 +190,9 @@ pub fn binary(name: &str) -> PathBuf {
 
 /// The path of a binary that Cargo built with this test. Packaged binaries are static, so they ignore `LD_PRELOAD`.
 pub fn cargo_binary(name: &str) -> PathBuf {
-    let path = std::env::current_exe().unwrap().parent().unwrap().with_file_name(name);
-    assert!(path.exists(), "{} is missing: run deploy/build tests next", path.display());
-    path
+    let test = std::env::current_exe().unwrap();
+    let found = test.ancestors().map(|directory| directory.join(name)).find(|path| path.is_file());
+    found.unwrap_or_else(|| panic!("{name} is missing above {}: run deploy/build tests next", test.display()))
 }
 
 /// The `forestay` in the directory `FORESTAY_OLDER`. Reports a skip if the variable is not set.

@@ -97,8 +97,15 @@ pub(crate) fn own_directory() -> anyhow::Result<PathBuf> {
 /// Finds `vm-agent` in an archive or a build, in an installation, or above a test binary.
 pub(crate) fn agent() -> anyhow::Result<PathBuf> {
     let own = own_directory()?;
-    let candidates = ["vm-agent", "../libexec/forestay/vm-agent", "../vm-agent"].map(|path| own.join(path));
-    candidates.into_iter().find(|path| path.is_file()).with_context(|| {
-        format!("vm-agent is missing from {}: reinstall Forestay, or run `deploy/build tests`", own.display())
-    })
+    let installed = ["vm-agent", "../libexec/forestay/vm-agent"].map(|path| own.join(path));
+    let target = build_folder().ok();
+    let above =
+        own.ancestors().take_while(|directory| target.as_ref().is_some_and(|target| directory.starts_with(target)));
+    installed
+        .into_iter()
+        .chain(above.map(|directory| directory.join("vm-agent")))
+        .find(|path| path.is_file())
+        .with_context(|| {
+            format!("vm-agent is missing from {}: reinstall Forestay, or run `deploy/build tests`", own.display())
+        })
 }

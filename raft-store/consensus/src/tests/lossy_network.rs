@@ -16,7 +16,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use proto::forestay::raft::v1::Peer;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::super::{RaftNode, TypeConfig};
 use engine::Checkpoint;

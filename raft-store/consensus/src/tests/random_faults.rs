@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proto::etcdserverpb::RangeRequest;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
     super::Timing,

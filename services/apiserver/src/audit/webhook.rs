@@ -175,7 +175,7 @@ mod tests {
     async fn events_are_sent_in_batches_and_again_after_an_error() {
         let failures = AtomicUsize::new(2);
         let once_more = move |_: &serde_json::Value| {
-            let fails = failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+            let fails = failures.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
             (if fails { 403 } else { 200 }, json!({}))
         };
         let server = TestWebhook::start(once_more).await;

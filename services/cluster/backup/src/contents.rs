@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use apiserver_storage::SecretsKeys;
+use digest_io::IoWrapper;
 use files::Writeback;
 use forestay_data_dir::shared_directory;
 use forestay_machine::local_machine::LocalMachine;
@@ -123,11 +124,11 @@ pub(crate) async fn download(local: &LocalMachine, file: &File, reserve: &Reserv
 pub(crate) fn verify_checksum(path: &Path) -> Result<u64> {
     let mut file = shared_directory::open(path).with_context(|| format!("cannot read {}", path.display()))?;
     let bytes = file.metadata()?.len();
-    let mut hasher = Sha256::new();
+    let mut hasher = IoWrapper(Sha256::new());
     io::copy(&mut (&mut file).take(bytes.saturating_sub(CHECKSUM_BYTES)), &mut hasher)?;
     let mut checksum = Vec::new();
     file.take(CHECKSUM_BYTES + 1).read_to_end(&mut checksum)?;
-    ensure!(checksum[..] == hasher.finalize()[..], "{} is damaged: its checksum does not match", path.display());
+    ensure!(checksum[..] == hasher.0.finalize()[..], "{} is damaged: its checksum does not match", path.display());
     Ok(bytes)
 }
 

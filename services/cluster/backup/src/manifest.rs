@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use digest_io::IoWrapper;
 use forestay_data_dir::shared_directory;
 use jiff::Timestamp;
 use process_runtime::tls::write_private;
@@ -177,11 +178,11 @@ impl Manifest {
 }
 
 pub fn checksum(folder: &Path, name: &str) -> Result<String> {
-    let mut hasher = Sha256::new();
+    let mut hasher = IoWrapper(Sha256::new());
     let read = shared_directory::open(&folder.join(name))
         .and_then(|file| io::copy(&mut (&file).take(file.metadata()?.len()), &mut hasher));
     read.with_context(|| format!("cannot read {name}"))?;
-    Ok(hex::encode(hasher.finalize()))
+    Ok(hex::encode(hasher.0.finalize()))
 }
 
 /// See [`Manifest::time`].

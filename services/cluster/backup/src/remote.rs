@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use digest_io::IoWrapper;
 use files::Writeback;
 use forestay_data_dir::shared_directory::{self, TEXT_BYTES_MAX};
 use sha2::{Digest, Sha256};
@@ -84,9 +85,9 @@ impl Remote {
                 "the object contains a different backup"
             );
             for file in manifest.all_files() {
-                let mut hasher = Sha256::new();
+                let mut hasher = IoWrapper(Sha256::new());
                 io::copy(&mut entries.next().with_context(|| format!("the backup is missing {file}"))??, &mut hasher)?;
-                ensure!(manifest.files.get(&file) == Some(&hex::encode(hasher.finalize())), "{file} is damaged");
+                ensure!(manifest.files.get(&file) == Some(&hex::encode(hasher.0.finalize())), "{file} is damaged");
             }
             Ok(io::copy(&mut archive.into_inner(), &mut io::sink())?)
         };

@@ -166,7 +166,7 @@ impl Upload<'_> {
         let completed = self.bucket.session.send(|credentials| {
             let etags = self.etags.iter().map(String::as_str);
             let action = self.bucket.urls.complete_multipart_upload(Some(credentials), self.key, self.id, etags);
-            signed(&action, action.clone().body().into())
+            signed(&action, action.clone().body()?.into())
         });
         match completed {
             // An attempt whose response was lost may have completed the upload.

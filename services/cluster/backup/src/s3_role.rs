@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use http::{Request, request};
 use http_client::{Backoff, Client, Options, RetryPolicy, Route, Trust, Url};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use rusty_s3::{Credentials, credentials::Ec2SecurityCredentialsMetadataResponse as RoleCredentials};
 use tokio::sync::Mutex;
 
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRIES: RetryPolicy = RetryPolicy { first_delay: Duration::from_millis(500), attempts_max: 4, timeout: TIMEOUT };
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Credentials are renewed this long before they expire.
-const RENEWAL_MARGIN: SignedDuration = SignedDuration::from_mins(5);
+const RENEWAL_MARGIN_SECONDS: i64 = 300;
 
 pub struct InstanceRole {
     client: Client,
@@ -35,7 +35,11 @@ impl InstanceRole {
     pub async fn credentials(&self) -> Result<Credentials> {
         let mut cached = self.cached.lock().await;
         let current = match cached.take() {
-            Some(current) if current.expiration().duration_since(Timestamp::now()) > RENEWAL_MARGIN => current,
+            Some(current)
+                if current.expiration().as_second() > Timestamp::now().as_second() + RENEWAL_MARGIN_SECONDS =>
+            {
+                current
+            }
             _ => self
                 .fetch()
                 .await

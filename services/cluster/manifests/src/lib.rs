@@ -73,7 +73,7 @@ pub async fn keep_applied(local: &LocalMachine, directory: Option<&Path>, shutdo
     let mut backoff = Backoff::new(SETTLE, RETRY_MAX);
     loop {
         let began = Instant::now();
-        let Err(error) = run(local, directory, shutdown).await else { return std::future::pending().await };
+        let Err(error) = run(local, directory, shutdown).await else { std::future::pending::<!>().await };
         if directory.is_some() {
             warn!(error = format!("{error:#}"), "cannot apply --manifests-dir; retrying");
         }

@@ -21,7 +21,7 @@ type Server = (String, u16);
 /// `servers` must initially list only this machine's API server. The others come from the store, so they are known
 /// without a quorum, and include no master from before a recovery.
 pub async fn follow(local: &LocalMachine, store: &Member, servers: Option<&Servers>) -> Infallible {
-    let Some(servers) = servers else { return std::future::pending().await };
+    let Some(servers) = servers else { std::future::pending::<!>().await };
     let own = servers.all();
     loop {
         until_cut_off(store).await;

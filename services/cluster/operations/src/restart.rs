@@ -107,7 +107,7 @@ pub fn execute(command: &Command) -> io::Result<Infallible> {
     let variables = variables.map(|variable| text(&variable)).collect::<Result<Vec<_>, _>>()?;
     let name = env::args_os().next().unwrap_or_default();
     let arguments = [&*name].into_iter().chain(command.get_args()).map(text).collect::<Result<Vec<_>, _>>()?;
-    Ok(nix::unistd::execve(&text(command.get_program())?, &arguments, &variables)?)
+    nix::unistd::execve(&text(command.get_program())?, &arguments, &variables).map_err(Into::into)
 }
 
 /// The program that runs. Its path may lead to another one by now: a package, or a sandboxed master, can replace the file.

@@ -96,7 +96,7 @@ async fn issue_certificates(
             }
         }
         if terms.changed().await.is_err() {
-            return pending().await;
+            pending::<!>().await;
         }
     }
 }

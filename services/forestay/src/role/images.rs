@@ -14,7 +14,7 @@ pub(super) async fn distribute_while_leading(context: &ProcessContext, api: &Api
         tokio::select! {
             never = distribute(api), if is_leading => match never {},
             changed = terms.changed() => if changed.is_err() {
-                return pending().await;
+                pending::<!>().await;
             },
         }
     }

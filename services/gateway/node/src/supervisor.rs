@@ -83,7 +83,7 @@ impl Supervisor {
             tokio::select! {
                 Ok(()) = has_gateways.changed() => {}
                 never = self.follow(&channel), if state == Some(true) => match never {},
-                else => return std::future::pending().await,
+                else => std::future::pending::<!>().await,
             }
         }
     }

@@ -206,6 +206,7 @@ impl Lease {
         }
     }
 
+    #[expect(clippy::result_large_err, reason = "the error returns the unsent request for a retry")]
     pub fn send(
         &mut self,
         request: Request<RequestBody>,

@@ -6,7 +6,6 @@ use gateway_table::KeyPair;
 use rustls::{
     RootCertStore,
     client::verify_server_name,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
     server::ParsedCertificate,
     sign::CertifiedKey,
@@ -78,7 +77,9 @@ fn validate(pair: &KeyPair) -> Result<i64, &'static str> {
     let leaf = chain.first().and_then(|leaf| x509_parser::parse_x509_certificate(leaf).ok());
     let expiry = leaf.ok_or("tls.crt does not contain a PEM certificate")?.1.validity().not_after.timestamp();
     let key = PrivateKeyDer::from_pem_slice(&pair.key_pem).map_err(|_| "tls.key does not contain a PEM private key")?;
-    match CertifiedKey::from_der(chain, key, &default_provider()) {
+    #[expect(deprecated, reason = "ring is the only provider; it has no post-quantum key exchange")]
+    let provider = rustls::crypto::ring::default_provider();
+    match CertifiedKey::from_der(chain, key, &provider) {
         Ok(_) => Ok(expiry),
         Err(rustls::Error::InconsistentKeys(_)) => Err("tls.key does not match tls.crt"),
         Err(rustls::Error::InvalidCertificate(_)) => Err("tls.crt is not a valid X.509 v3 certificate"),

@@ -8,14 +8,14 @@ use std::{
     net::{IpAddr, Ipv6Addr},
 };
 
-use futures::{StreamExt, TryStreamExt, channel::mpsc::UnboundedReceiver};
+use futures::{StreamExt, TryStreamExt};
 use ipnet::IpNet;
-use kubelet_host::tasks;
+use netfilter::netlink::dump;
 use objects::ip_family::Family;
 use process_runtime::ports_and_paths;
 use rtnetlink::{
     Handle, LinkUnspec, LinkVxlan, MulticastGroup, RouteMessageBuilder, new_multicast_connection,
-    packet_core::{NetlinkMessage, NetlinkPayload},
+    packet_core::NetlinkPayload,
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
         address::{AddressAttribute, AddressMessage},
@@ -23,7 +23,7 @@ use rtnetlink::{
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
         route::{RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
-    sys::SocketAddr,
+    proto::NetlinkUnsolicitedStream,
 };
 use sha2::{Digest, Sha256};
 use tracing::{info, warn};
@@ -32,8 +32,8 @@ use super::{
     Error,
     fallback::{direct_address, tunnel_address},
     netlink::{
-        LOCAL_TABLE, alias, assign_address, destination, every_route, io_error, ip, is_missing, limit_ipv6_route, link,
-        name, netlink_error, route_to, with_address,
+        LOCAL_TABLE, alias, assign_address, destination, io_error, ip, is_missing, limit_ipv6_route, link, list_routes,
+        name, neighbour, netlink_error, route_to, spawn_connection, with_address,
     },
     path_probe::PathProbe,
     routes::{Changes, LocalNode, NextHop, Routes, interface_mtu, vxlan_overhead},
@@ -87,7 +87,7 @@ impl LocalNetwork {
 pub struct KernelRoutes {
     pub config: RouteConfig,
     handle: Handle,
-    messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
+    messages: NetlinkUnsolicitedStream<RouteNetlinkMessage>,
 }
 
 impl KernelRoutes {
@@ -102,7 +102,7 @@ impl KernelRoutes {
         let (connection, handle, messages) =
             new_multicast_connection(&groups).map_err(io_error("cannot subscribe to route changes"))?;
         // The task ends when the handle is dropped.
-        tasks::spawn(connection);
+        spawn_connection(connection);
         Ok(Self { config, handle, messages })
     }
 
@@ -113,17 +113,11 @@ impl KernelRoutes {
     pub async fn local_network(&self) -> Result<LocalNetwork, Error> {
         let RouteConfig { node_name, node_ip, cluster_cidr, always_tunnel, .. } = self.config.clone();
         let node = |subnet| LocalNode { name: node_name, address: node_ip, subnet, cluster_cidr, always_tunnel };
-        let addresses: Vec<AddressMessage> = self
-            .handle
-            .address()
-            .get()
-            .execute()
-            .try_collect()
-            .await
-            .map_err(netlink_error("cannot list addresses"))?;
+        let addresses =
+            dump(|| self.handle.address().dump().execute()).await.map_err(netlink_error("cannot list addresses"))?;
         let own = addresses.iter().find(|own| has_address(own, node_ip));
         if let Some(own) = own {
-            let mut links = self.handle.link().get().match_index(own.header.index).execute();
+            let mut links = self.handle.link().dump().match_ifindex(own.header.index).execute();
             let link = links.try_next().await.map_err(netlink_error("cannot look up the node's interface"))?;
             if let Some(link) = link.filter(|link| !link.header.flags.contains(LinkFlags::Loopback)) {
                 let subnet = IpNet::new(node_ip, own.header.prefix_len).unwrap_or(node_ip.into()).trunc();
@@ -176,9 +170,8 @@ impl KernelRoutes {
     /// The IPv6 nodes that have a neighbor entry in the tunnel, by their [`tunnel_gateway`].
     async fn ipv6_peers(&self, tunnel: Option<u32>) -> Result<BTreeMap<IpAddr, IpAddr>, Error> {
         let Some(tunnel) = tunnel.filter(|_| self.family() == Family::IPv6) else { return Ok(BTreeMap::new()) };
-        let entries = self.handle.neighbours().get().execute();
-        let entries: Vec<NeighbourMessage> =
-            entries.try_collect().await.map_err(netlink_error("cannot list neighbor entries"))?;
+        let entries = dump(|| self.handle.neighbour().dump().execute()).await;
+        let entries = entries.map_err(netlink_error("cannot list neighbor entries"))?;
         let own = entries.into_iter().filter(|entry| entry.header.ifindex == tunnel);
         let peers = own.flat_map(|entry| entry.attributes).filter_map(|attribute| match attribute {
             NeighbourAttribute::Destination(NeighbourAddress::Inet6(peer)) => Some(IpAddr::V6(peer)),
@@ -199,7 +192,7 @@ impl KernelRoutes {
         }
         for (to, next_hop) in &changes.set {
             let route = self.route(*to, *next_hop, local, tunnel);
-            let added = self.handle.route().add(route).replace().execute().await;
+            let added = self.handle.route().replace(route).execute().await;
             added.map_err(netlink_error(format!("cannot add the route to pods at {to}")))?;
             info!(pods = %to, ?next_hop, "route added");
         }
@@ -234,7 +227,7 @@ impl KernelRoutes {
         if !retain_probe_route(&self.handle, self.family(), Some(address)).await? {
             let route = route_to(address).kind(RouteType::Local).table_id(LOCAL_TABLE).scope(RouteScope::Host);
             let route = route.output_interface(LOOPBACK_INDEX).protocol(PROBE_PROTOCOL).build();
-            let added = self.handle.route().add(route).replace().execute().await;
+            let added = self.handle.route().replace(route).execute().await;
             added.map_err(netlink_error(format!("cannot add a local route for {address}")))?;
         }
         let tunnel = link(&self.handle, self.tunnel_name()).await?.map(|link| link.header.index);
@@ -243,7 +236,7 @@ impl KernelRoutes {
 
     /// Waits until another program or the kernel changes our routes or the interfaces they use.
     pub async fn changed(&mut self, local: &LocalNetwork, installed: &Routes) {
-        while let Some((message, _)) = self.messages.next().await {
+        while let Some(Ok((message, _))) = self.messages.next().await {
             let is_relevant = match message.payload {
                 NetlinkPayload::InnerMessage(message) => {
                     affects_routes(&message, local, installed, self.tunnel_address())
@@ -339,7 +332,7 @@ impl KernelRoutes {
         let created = link(&self.handle, name).await?;
         let index = created.ok_or_else(|| Error::Refused(format!("{name} disappeared")))?.header.index;
         self.bring_up(index).await?;
-        let finished = LinkUnspec::new_with_index(index).alias(self.tunnel_alias(local)).build();
+        let finished = LinkUnspec::new_with_ifindex(index).alias(self.tunnel_alias(local)).build();
         self.handle.link().set(finished).execute().await.map_err(netlink_error("cannot set the tunnel's alias"))?;
         Ok(index)
     }
@@ -347,18 +340,18 @@ impl KernelRoutes {
     async fn bring_up(&self, tunnel: u32) -> Result<(), Error> {
         let assigned = assign_address(&self.handle, tunnel, self.tunnel_address()).await;
         assigned.map_err(netlink_error("cannot assign the tunnel's address"))?;
-        let up = LinkUnspec::new_with_index(tunnel).up().build();
+        let up = LinkUnspec::new_with_ifindex(tunnel).up().build();
         self.handle.link().set(up).execute().await.map_err(netlink_error("cannot bring the tunnel up"))
     }
 
     /// Adds the static neighbour and forwarding entries for a node.
     async fn add_tunnel_peer(&self, tunnel: u32, peer: IpAddr) -> Result<(), Error> {
         for address in neighbour_addresses(peer) {
-            let neighbour = self.handle.neighbours().add(tunnel, address).link_layer_address(&mac(peer)).replace();
-            neighbour.execute().await.map_err(netlink_error(format!("cannot set the neighbor entry for {peer}")))?;
+            let entry = self.handle.neighbour().replace(neighbour(tunnel, address, &mac(peer)).build());
+            entry.execute().await.map_err(netlink_error(format!("cannot set the neighbor entry for {peer}")))?;
         }
-        let forwarding = self.handle.neighbours().add_bridge(tunnel, &mac(peer)).destination(peer);
-        let forwarding = forwarding.flags(NeighbourFlags::Own).replace();
+        let forwarding = neighbour(tunnel, peer, &mac(peer)).family(AddressFamily::Bridge);
+        let forwarding = self.handle.neighbour().replace(forwarding.flags(NeighbourFlags::Own).build());
         forwarding.execute().await.map_err(netlink_error(format!("cannot set the forwarding entry for {peer}")))
     }
 
@@ -379,7 +372,7 @@ impl KernelRoutes {
         forwarding.attributes.push(NeighbourAttribute::LinkLayerAddress(mac(peer).to_vec()));
         let entries: Vec<NeighbourMessage> = neighbour_addresses(peer).map(entry).chain([forwarding]).collect();
         for entry in entries {
-            match self.handle.neighbours().del(entry).execute().await {
+            match self.handle.neighbour().del(entry).execute().await {
                 Err(error) if !is_missing(&error) => {
                     return Err(netlink_error(format!("cannot remove the tunnel peer {peer}"))(error));
                 }
@@ -415,8 +408,7 @@ pub async fn clean_up(handle: &Handle, family: Family) -> Result<(), Error> {
 
 /// Removes the local routes of all probe addresses except `kept`. Returns whether that one exists.
 async fn retain_probe_route(handle: &Handle, family: Family, kept: Option<IpNet>) -> Result<bool, Error> {
-    let routes = handle.route().get(every_route(family)).execute();
-    let routes: Vec<RouteMessage> = routes.try_collect().await.map_err(netlink_error("cannot list routes"))?;
+    let routes = list_routes(handle, family).await?;
     let is_probe =
         |route: &RouteMessage| route.header.protocol == PROBE_PROTOCOL && route.header.kind == RouteType::Local;
     let (current, stale): (Vec<_>, Vec<_>) =
@@ -436,7 +428,7 @@ async fn delete(handle: &Handle, route: RouteMessage) -> Result<(), Error> {
 }
 
 pub async fn delete_link(handle: &Handle, link: &LinkMessage) -> Result<(), Error> {
-    match handle.link().del(link.header.index).execute().await {
+    match handle.link().del_ifindex(link.header.index).execute().await {
         Err(error) if !is_missing(&error) => {
             Err(netlink_error(format!("cannot remove {}", name(link).unwrap_or("the tunnel")))(error))
         }
@@ -445,12 +437,7 @@ pub async fn delete_link(handle: &Handle, link: &LinkMessage) -> Result<(), Erro
 }
 
 async fn own_routes(handle: &Handle, family: Family) -> Result<Vec<RouteMessage>, Error> {
-    let routes = handle.route().get(every_route(family)).execute();
-    routes
-        .try_filter(|route| std::future::ready(is_own_route(route)))
-        .try_collect()
-        .await
-        .map_err(netlink_error("cannot list routes"))
+    Ok(list_routes(handle, family).await?.into_iter().filter(is_own_route).collect())
 }
 
 /// The proxy's route has the same protocol number, but another type and table.

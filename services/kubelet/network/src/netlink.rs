@@ -1,22 +1,24 @@
 //! Netlink helpers: socket, errors and message attributes.
 
-use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-};
+use std::{io, net::IpAddr};
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
 use kubelet_host::tasks;
+use netfilter::netlink::dump;
 use objects::ip_family::Family;
 use rtnetlink::{
-    Handle, RouteMessageBuilder, new_connection,
+    Handle, NeighbourMessageBuilder, RouteMessageBuilder, new_connection,
     packet_route::{
+        AddressFamily, RouteNetlinkMessage,
         address::AddressHeaderFlags,
         link::{LinkAttribute, LinkMessage},
+        neighbour::NeighbourState,
         route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric},
     },
+    proto::Connection,
 };
+use tracing::warn;
 
 use super::{Error, routes::IPV6_MTU_MIN};
 
@@ -36,8 +38,17 @@ pub fn io_error(what: impl Into<String>) -> impl FnOnce(io::Error) -> Error {
 /// Opens a netlink socket in the current network namespace.
 pub fn connect() -> Result<Handle, Error> {
     let (connection, handle, _) = new_connection().map_err(io_error("cannot open a netlink socket"))?;
-    tasks::spawn(connection);
+    spawn_connection(connection);
     Ok(handle)
+}
+
+/// Serves the requests of a connection until its handles are dropped.
+pub fn spawn_connection(connection: Connection<RouteNetlinkMessage>) {
+    tasks::spawn(async {
+        if let Err(error) = connection.await {
+            warn!(%error, "a netlink connection failed");
+        }
+    });
 }
 
 pub fn is_missing(error: &rtnetlink::Error) -> bool {
@@ -49,7 +60,7 @@ pub fn is_present(error: &rtnetlink::Error) -> bool {
 }
 
 fn has_code(error: &rtnetlink::Error, codes: &[i32]) -> bool {
-    matches!(error, rtnetlink::Error::NetlinkError(message) if codes.contains(&message.raw_code().abs()))
+    matches!(error, rtnetlink::Error::NetlinkError(message) if codes.contains(&message.code.saturating_abs()))
 }
 
 pub fn name(link: &LinkMessage) -> Option<&str> {
@@ -67,7 +78,7 @@ pub fn alias(link: &LinkMessage) -> Option<&str> {
 }
 
 pub async fn link(handle: &Handle, name: &str) -> Result<Option<LinkMessage>, Error> {
-    match handle.link().get().match_name(name.to_owned()).execute().try_next().await {
+    match handle.link().dump().match_name(name.to_owned()).execute().try_next().await {
         Ok(link) => Ok(link),
         Err(error) if is_missing(&error) => Ok(None),
         Err(error) => Err(netlink_error(format!("cannot look up {name}"))(error)),
@@ -92,8 +103,7 @@ pub fn ip(address: &RouteAddress) -> Option<IpAddr> {
 
 /// The start of a route to a network.
 pub fn route_to(network: IpNet) -> RouteMessageBuilder<IpAddr> {
-    let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(network.network(), network.prefix_len());
-    route.expect("the prefix of a network is no longer than its address")
+    RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(network.network(), network.prefix_len())
 }
 
 /// Adds an attribute with an address of the route's own family.
@@ -112,24 +122,31 @@ pub fn limit_ipv6_route(route: &mut RouteMessage, path_mtu: u32) {
     const IPV6_AND_TCP_HEADERS: u32 = 60;
     if path_mtu < IPV6_MTU_MIN {
         let mss = path_mtu.saturating_sub(IPV6_AND_TCP_HEADERS);
-        route.attributes.push(RouteAttribute::Metrics(vec![RouteMetric::Mtu(path_mtu), RouteMetric::Advmss(mss)]));
+        route.attributes.push(RouteAttribute::Metrics(vec![RouteMetric::Mtu(path_mtu), RouteMetric::AdvMss(mss)]));
     }
 }
 
-/// Asks for all routes of an IP family.
-pub fn every_route(family: Family) -> RouteMessage {
-    match family {
-        Family::IPv4 => RouteMessageBuilder::<Ipv4Addr>::new().build(),
-        Family::IPv6 => RouteMessageBuilder::<Ipv6Addr>::new().build(),
-    }
+/// Lists the routes of an IP family in all tables.
+pub async fn list_routes(handle: &Handle, family: Family) -> Result<Vec<RouteMessage>, Error> {
+    let family = if family == Family::IPv4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    dump(|| handle.route().dump().match_family(family).execute()).await.map_err(netlink_error("cannot list routes"))
+}
+
+/// A permanent neighbor entry.
+pub fn neighbour(index: u32, ip: IpAddr, mac: &[u8]) -> NeighbourMessageBuilder {
+    NeighbourMessageBuilder::new()
+        .ifindex(index)
+        .destination(ip)
+        .link_layer_address(mac)
+        .state(NeighbourState::Permanent)
 }
 
 /// Gives an interface an address that nobody else can have. It is usable at once: during duplicate address detection
 /// the kernel would refuse routes that have it as their source.
 pub async fn assign_address(handle: &Handle, index: u32, ip: IpAddr) -> Result<(), rtnetlink::Error> {
-    let mut address = handle.address().add(index, ip, Family::of(ip).prefix_max()).replace();
+    let mut address = handle.address().replace_ip(index, ip, Family::of(ip).prefix_max());
     if ip.is_ipv6() {
-        address.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+        address.message_mut().header.flags |= AddressHeaderFlags::NoDad;
     }
     address.execute().await
 }

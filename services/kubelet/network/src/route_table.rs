@@ -122,7 +122,7 @@ fn tunnel_peer(next_hop: NextHop) -> Option<IpAddr> {
 mod tests {
     use objects::{annotation, ip_family::Family, label};
     use proto::k8s::core::v1::{NodeAddress, NodeSpec, NodeStatus};
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     use super::*;
     use crate::fallback::{Answers, Peer};

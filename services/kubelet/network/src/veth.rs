@@ -15,10 +15,9 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use futures::TryStreamExt;
 use ipnet::IpNet;
-use kubelet_host::tasks;
 use kubelet_runtime::namespace::NetworkNamespace;
+use netfilter::netlink::dump;
 use objects::{
     ip_family::{Cidrs, Family},
     route_conflict::{self, ClusterRange, HostRoute},
@@ -28,7 +27,6 @@ use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
         link::{AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoData, InfoVeth, LinkAttribute, LinkMessage},
-        neighbour::NeighbourState,
         route::{RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
 };
@@ -38,8 +36,8 @@ use tracing::{debug, info, warn};
 use super::{
     Config, Error, kernel_routes,
     netlink::{
-        LOCAL_TABLE, alias, assign_address, connect, destination, every_route, io_error, is_missing, is_present,
-        limit_ipv6_route, link, name, netlink_error, route_to,
+        LOCAL_TABLE, alias, assign_address, connect, destination, io_error, is_missing, is_present, limit_ipv6_route,
+        link, list_routes, name, neighbour, netlink_error, route_to, spawn_connection,
     },
     routes::interface_mtu,
 };
@@ -157,7 +155,7 @@ async fn connect_in(namespace: &NetworkNamespace, needs_ipv6: bool) -> Result<Ha
         }
         let _context = runtime.enter();
         let (connection, handle, _) = new_connection()?;
-        tasks::spawn(connection);
+        spawn_connection(connection);
         Ok(handle)
     };
     namespace.run(open).await.map_err(io_error("cannot enter the pod's network namespace"))
@@ -218,7 +216,7 @@ impl VethPairs {
                 .iter()
                 .any(|route| route.header.kind == RouteType::Unreachable && destination(route) == Some(cluster))
             {
-                let added = self.handle.route().add(unreachable_route(cluster)).replace().execute().await;
+                let added = self.handle.route().replace(unreachable_route(cluster)).execute().await;
                 added.map_err(netlink_error(format!("cannot add the unreachable route for {cluster}")))?;
             }
             routed.extend(routes.iter().filter_map(destination));
@@ -227,7 +225,7 @@ impl VethPairs {
             if ips.iter().all(|ip| routed.contains(&IpNet::from(*ip))) {
                 continue;
             }
-            match self.handle.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await {
+            match self.handle.link().set(LinkUnspec::new_with_ifindex(index).up().build()).execute().await {
                 // The sandbox has stopped.
                 Err(error) if is_missing(&error) => continue,
                 result => result.map_err(netlink_error("cannot bring a pod's interface up"))?,
@@ -296,9 +294,8 @@ impl VethPairs {
     }
 
     async fn main_routes(&self, family: Family) -> Result<Vec<RouteMessage>, Error> {
-        let routes = self.handle.route().get(every_route(family)).execute();
-        let main = routes.try_filter(|route| std::future::ready(route.header.table == RouteHeader::RT_TABLE_MAIN));
-        main.try_collect().await.map_err(netlink_error("cannot list routes"))
+        let routes = list_routes(&self.handle, family).await?;
+        Ok(routes.into_iter().filter(|route| route.header.table == RouteHeader::RT_TABLE_MAIN).collect())
     }
 
     /// Connects a pod. Does nothing if it is already connected.
@@ -323,11 +320,11 @@ impl VethPairs {
         if !ips.iter().any(IpAddr::is_ipv6) {
             self.omit_link_local_address(index).await;
         }
-        let up = LinkUnspec::new_with_index(index).up().build();
+        let up = LinkUnspec::new_with_ifindex(index).up().build();
         self.handle.link().set(up).execute().await.map_err(netlink_error(format!("cannot bring {node_end} up")))?;
         configure_inside(&inside, ips, self.mtu()).await?;
         self.route(index, ips).await?;
-        let marked = LinkUnspec::new_with_index(index).alias(self.alias(uid)).build();
+        let marked = LinkUnspec::new_with_ifindex(index).alias(self.alias(uid)).build();
         self.handle
             .link()
             .set(marked)
@@ -355,7 +352,7 @@ impl VethPairs {
         let peer = mtu.into_iter().fold(peer, LinkMessageBuilder::mtu).setns_by_fd(namespace.as_raw_fd()).build();
         let pair = LinkMessageBuilder::<LinkVeth>::new(node_end, POD_INTERFACE)
             .address(NODE_MAC.to_vec())
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]));
         let pair = mtu.into_iter().fold(pair, LinkMessageBuilder::mtu).build();
         let added = self.handle.link().add(pair).execute().await;
         added.map_err(netlink_error(format!("cannot create the veth pair {node_end}")))
@@ -365,7 +362,7 @@ impl VethPairs {
     /// the node's addresses list all interfaces.
     async fn omit_link_local_address(&self, index: u32) {
         let mode = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
-        let change = LinkUnspec::new_with_index(index).append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![mode]));
+        let change = LinkUnspec::new_with_ifindex(index).append_attribute(LinkAttribute::AfSpecUnspec(vec![mode]));
         // Fails if the interface has no IPv6, and then it gets no address either.
         let _ = self.handle.link().set(change.build()).execute().await;
     }
@@ -373,18 +370,17 @@ impl VethPairs {
     /// Adds the node's routes to the pod.
     async fn route(&self, index: u32, ips: &[IpAddr]) -> Result<(), Error> {
         for ip in ips.iter().copied() {
-            let neighbour = self.handle.neighbours().add(index, ip).link_layer_address(&pod_mac(ips));
-            let neighbour = neighbour.state(NeighbourState::Permanent).replace().execute().await;
-            neighbour.map_err(netlink_error(format!("cannot set the neighbor entry for {ip}")))?;
+            let entry = self.handle.neighbour().replace(neighbour(index, ip, &pod_mac(ips)).build());
+            entry.execute().await.map_err(netlink_error(format!("cannot set the neighbor entry for {ip}")))?;
             let route = route_to(ip.into()).output_interface(index).scope(RouteScope::Link).build();
-            let added = self.handle.route().add(route).replace().execute().await;
+            let added = self.handle.route().replace(route).execute().await;
             added.map_err(netlink_error(format!("cannot add the route to {ip}")))?;
         }
         Ok(())
     }
 
     async fn remove(&self, link: &LinkMessage) -> Result<(), Error> {
-        match self.handle.link().del(link.header.index).execute().await {
+        match self.handle.link().del_ifindex(link.header.index).execute().await {
             Err(error) if !is_missing(&error) => {
                 Err(netlink_error(format!("cannot remove {}", name(link).unwrap_or("a veth pair")))(error))
             }
@@ -420,36 +416,36 @@ async fn configure_inside(inside: &Handle, ips: &[IpAddr], path_mtu: Option<u32>
     let link = link(inside, POD_INTERFACE).await?;
     let index = link.ok_or_else(|| Error::Refused(format!("the pod has no {POD_INTERFACE} interface")))?.header.index;
     if let Some(loopback) = self::link(inside, "lo").await? {
-        let up = LinkUnspec::new_with_index(loopback.header.index).up().build();
+        let up = LinkUnspec::new_with_ifindex(loopback.header.index).up().build();
         inside.link().set(up).execute().await.map_err(netlink_error("cannot bring the loopback interface up"))?;
     }
     for ip in ips.iter().copied() {
         assign_address(inside, index, ip).await.map_err(netlink_error(format!("cannot assign {ip} to the pod")))?;
     }
-    let up = LinkUnspec::new_with_index(index).up().build();
+    let up = LinkUnspec::new_with_ifindex(index).up().build();
     inside.link().set(up).execute().await.map_err(netlink_error(format!("cannot bring {POD_INTERFACE} up")))?;
     let has = |family| ips.iter().any(|ip| Family::of(*ip) == family);
     let (mut gateways, mut routes) = (Vec::new(), Vec::new());
     if has(Family::IPv4) {
         gateways.push(IpAddr::V4(GATEWAY));
         routes.push(route_to(IpAddr::V4(GATEWAY).into()).output_interface(index).scope(RouteScope::Link).build());
-        routes.push(RouteMessageBuilder::<Ipv4Addr>::new().gateway(GATEWAY).output_interface(index).build());
+        routes.push(RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(GATEWAY).output_interface(index).build());
     }
     if has(Family::IPv6) {
         gateways.push(IpAddr::V6(GATEWAY_IPV6));
-        let mut route = RouteMessageBuilder::<Ipv6Addr>::new().gateway(GATEWAY_IPV6).output_interface(index).build();
+        let mut route =
+            RouteMessageBuilder::<Ipv6Addr>::new_static().gateway(GATEWAY_IPV6).output_interface(index).build();
         if let Some(path_mtu) = path_mtu {
             limit_ipv6_route(&mut route, path_mtu);
         }
         routes.push(route);
     }
     for gateway in gateways {
-        let neighbour = inside.neighbours().add(index, gateway).link_layer_address(&NODE_MAC);
-        let neighbour = neighbour.state(NeighbourState::Permanent).replace().execute().await;
-        neighbour.map_err(netlink_error("cannot set the pod's gateway"))?;
+        let entry = inside.neighbour().replace(neighbour(index, gateway, &NODE_MAC).build());
+        entry.execute().await.map_err(netlink_error("cannot set the pod's gateway"))?;
     }
     for route in routes {
-        inside.route().add(route).replace().execute().await.map_err(netlink_error("cannot add the pod's routes"))?;
+        inside.route().replace(route).execute().await.map_err(netlink_error("cannot add the pod's routes"))?;
     }
     Ok(())
 }
@@ -459,8 +455,8 @@ fn unreachable_route(net: IpNet) -> RouteMessage {
 }
 
 async fn pod_interfaces(handle: &Handle) -> Result<Vec<LinkMessage>, Error> {
-    let links: Vec<LinkMessage> =
-        handle.link().get().execute().try_collect().await.map_err(netlink_error("cannot list network interfaces"))?;
+    let links =
+        dump(|| handle.link().dump().execute()).await.map_err(netlink_error("cannot list network interfaces"))?;
     Ok(links.into_iter().filter(|link| name(link).is_some_and(is_interface_name)).collect())
 }
 
@@ -492,7 +488,7 @@ pub async fn clean_up(config: &Config) -> Result<(), Error> {
     let handle = connect()?;
     for link in pod_interfaces(&handle).await? {
         // The kernel removes the interfaces of deleted network namespaces in the background.
-        if let Err(error) = handle.link().del(link.header.index).execute().await
+        if let Err(error) = handle.link().del_ifindex(link.header.index).execute().await
             && !is_missing(&error)
         {
             warn!(interface = name(&link).unwrap_or_default(), %error, "cannot remove a pod's interface");

@@ -408,7 +408,7 @@ mod tests {
 
     #[test]
     fn running_totals_give_the_result_of_a_recount() {
-        use rand::{Rng, SeedableRng, seq::IndexedRandom};
+        use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 
         let (mut random, node) =
             (rand::rngs::StdRng::seed_from_u64(test_seeds::seed(1)), quantities(&[("cpu", "2"), ("pods", "4")]));

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED, NLA_HEADER_SIZE, NlasIterator};
+use netlink_packet_core::{EmitWriter, Emitable, EncodeError, NLA_F_NESTED, Nla, NlasIterator, append_bytes};
 
 use crate::error::Error;
 
@@ -11,11 +11,40 @@ pub const AF_INET6: u16 = 10;
 
 /// Attributes of a request.
 #[derive(Clone, Debug, Default)]
-pub struct Outgoing(pub Vec<DefaultNla>);
+pub struct Outgoing(Vec<Attribute>);
+
+#[derive(Clone, Debug)]
+enum Attribute {
+    Bytes(u16, Vec<u8>),
+    Nested(u16, Outgoing),
+}
+
+impl Nla for Attribute {
+    fn kind(&self) -> u16 {
+        match self {
+            Self::Bytes(number, _) => *number,
+            Self::Nested(number, _) => number | NLA_F_NESTED,
+        }
+    }
+
+    fn emit_value(&self, out: &mut EmitWriter<'_>) -> Result<(), EncodeError> {
+        match self {
+            Self::Bytes(_, value) => append_bytes(out, value),
+            Self::Nested(_, inner) => inner.emit_value(out)?,
+        }
+        Ok(())
+    }
+}
+
+impl Emitable for Outgoing {
+    fn emit_value(&self, out: &mut EmitWriter<'_>) -> Result<(), EncodeError> {
+        self.0.emit_value(out)
+    }
+}
 
 impl Outgoing {
     pub fn bytes(&mut self, number: u16, value: impl Into<Vec<u8>>) -> &mut Self {
-        self.0.push(DefaultNla::new(number, value.into()));
+        self.0.push(Attribute::Bytes(number, value.into()));
         self
     }
 
@@ -51,10 +80,8 @@ impl Outgoing {
     }
 
     pub fn nested(&mut self, number: u16, inner: &Self) -> &mut Self {
-        let inner = inner.0.as_slice();
-        let mut value = vec![0; inner.buffer_len()];
-        inner.emit(&mut value);
-        self.bytes(number | NLA_F_NESTED, value)
+        self.0.push(Attribute::Nested(number, inner.clone()));
+        self
     }
 }
 
@@ -70,12 +97,8 @@ impl<'a> Incoming<'a> {
     /// # Errors
     /// Where an attribute is truncated.
     pub fn parse(of: &'static str, bytes: &'a [u8]) -> Result<Self, Error> {
-        let values = NlasIterator::new(bytes).map(|attribute| {
-            let attribute = attribute.map_err(|error| Error::Malformed(format!("{of}: {error}")))?;
-            let (number, end) = (attribute.kind(), usize::from(attribute.length()));
-            Ok((number, attribute.into_inner().get(NLA_HEADER_SIZE..end).unwrap_or_default()))
-        });
-        Ok(Self { of, values: values.collect::<Result<_, Error>>()? })
+        let attributes = NlasIterator::new(bytes).map_err(|error| Error::Malformed(format!("{of}: {error}")))?;
+        Ok(Self { of, values: attributes.map(|attribute| (attribute.kind_bare(), attribute.value())).collect() })
     }
 
     pub fn get(&self, number: u16) -> Option<&'a [u8]> {

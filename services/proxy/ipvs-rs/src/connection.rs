@@ -7,11 +7,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
-use netlink_packet_generic::{
-    GenlMessage,
-    ctrl::{GenlCtrl, GenlCtrlCmd, nlas::GenlCtrlAttrs},
-};
-use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols::NETLINK_GENERIC};
+use netlink_packet_generic::{GenlCtrlAttr, GenlCtrlCmd, GenlCtrlMessage, GenlMessage};
+use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 
 use crate::{
     attributes::{Incoming, Outgoing},
@@ -54,18 +51,18 @@ impl Ipvs {
     /// # Errors
     /// [`Error::Missing`] where the kernel has no IPVS.
     pub async fn connect() -> Result<Self, Error> {
-        let mut socket = TokioSocket::new(NETLINK_GENERIC)?;
-        socket.socket_mut().bind_auto()?;
+        let socket = TokioSocket::new(libc::NETLINK_GENERIC)?;
+        socket.socket_ref().bind_auto()?;
         socket.socket_ref().connect(&SocketAddr::new(0, 0))?;
         // Extended acknowledgements: with an error text, and without a copy of the request.
         socket.socket_ref().set_cap_ack(true)?;
         socket.socket_ref().set_ext_ack(true)?;
         let mut ipvs = Self { socket, family: 0, sequence: 0, listing: None };
-        let name = GenlCtrlAttrs::FamilyName("IPVS".to_owned());
-        let request = GenlCtrl { cmd: GenlCtrlCmd::GetFamily, nlas: vec![name] };
+        let name = GenlCtrlAttr::FamilyName("IPVS".to_owned());
+        let request = GenlCtrlMessage::new(GenlCtrlCmd::GetFamily, vec![name]);
         let mut datagram = Vec::new();
         let sequence = ipvs.next();
-        message::write(request, 0, NLM_F_REQUEST, sequence, &mut datagram);
+        message::write(request, 0, NLM_F_REQUEST, sequence, &mut datagram)?;
         ipvs.socket.send(&datagram).await?;
         let answer = ipvs.answer(sequence, "find the IPVS netlink family").await.map_err(|error| match error {
             Error::Refused(_) => Error::Missing,
@@ -97,7 +94,7 @@ impl Ipvs {
         for (batch, changes) in changes.chunks(BATCH).enumerate() {
             let (first, mut datagram) = (self.sequence.wrapping_add(1), Vec::new());
             for change in changes {
-                message::write(change.request(), self.family, NLM_F_REQUEST | NLM_F_ACK, self.next(), &mut datagram);
+                message::write(change.request(), self.family, NLM_F_REQUEST | NLM_F_ACK, self.next(), &mut datagram)?;
             }
             self.socket.send(&datagram).await?;
             let mut open = changes.len();
@@ -108,8 +105,8 @@ impl Ipvs {
                         continue;
                     };
                     open = open.saturating_sub(1);
-                    if error.code.is_some() {
-                        let refusal = Refusal::of(change.to_string(), Some(change), &answer.header, error);
+                    if !error.is_ack() {
+                        let refusal = Refusal::of(change.to_string(), Some(change), error);
                         refusals.push((batch * BATCH + at, refusal));
                     }
                 }
@@ -200,7 +197,7 @@ impl Ipvs {
                 NetlinkPayload::Done(_) => self.listing = None,
                 NetlinkPayload::Error(error) => {
                     self.listing = None;
-                    return Err(Refusal::of(what.to_owned(), None, &message.header, &error).into());
+                    return Err(Refusal::of(what.to_owned(), None, &error).into());
                 }
                 _ => {}
             }
@@ -218,7 +215,7 @@ impl Ipvs {
                 match message.payload {
                     NetlinkPayload::InnerMessage(answer) => return Ok(answer.payload),
                     NetlinkPayload::Error(error) => {
-                        return Err(Refusal::of(what.to_owned(), None, &message.header, &error).into());
+                        return Err(Refusal::of(what.to_owned(), None, &error).into());
                     }
                     _ => {}
                 }
@@ -228,15 +225,15 @@ impl Ipvs {
 
     async fn send(&mut self, request: Request, flags: u16) -> Result<u32, Error> {
         let (sequence, mut datagram) = (self.next(), Vec::new());
-        message::write(request, self.family, flags, sequence, &mut datagram);
+        message::write(request, self.family, flags, sequence, &mut datagram)?;
         self.socket.send(&datagram).await?;
         Ok(sequence)
     }
 
     async fn receive(&mut self) -> Result<Vec<NetlinkMessage<GenlMessage<Answer>>>, Error> {
-        let mut datagram: Vec<u8> = Vec::with_capacity(DATAGRAM_MAX);
-        self.socket.recv(&mut datagram).await?;
-        message::read(&datagram)
+        let mut datagram = vec![0; DATAGRAM_MAX];
+        let length = self.socket.recv(&mut datagram).await?;
+        message::read(&datagram[..length])
     }
 
     fn next(&mut self) -> u32 {

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use netlink_packet_core::{ErrorMessage, NLM_F_ACK_TLVS, NLM_F_CAPPED, NetlinkHeader};
+use netlink_packet_core::ErrorMessage;
 
-use crate::{attributes::Incoming, change::Change};
+use crate::change::Change;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -57,9 +57,9 @@ pub enum Reason {
 
 impl Refusal {
     /// `change` is absent for queries.
-    pub(crate) fn of(what: String, change: Option<&Change>, header: &NetlinkHeader, error: &ErrorMessage) -> Self {
+    pub(crate) fn of(what: String, change: Option<&Change>, error: &ErrorMessage) -> Self {
         let is_of_destination = change.is_some_and(Change::is_of_destination);
-        let reason = match error.raw_code().saturating_abs() {
+        let reason = match error.code.saturating_abs() {
             libc::EEXIST => Reason::Exists,
             libc::ESRCH => Reason::NoService,
             libc::ENOENT if is_of_destination => Reason::NoDestination,
@@ -71,24 +71,10 @@ impl Refusal {
             libc::EAFNOSUPPORT => Reason::NoFamily,
             other => Reason::Other(other),
         };
-        Self { what, reason, says: own_words(header, error) }
+        Self { what, reason, says: error.extended_ack_message().map(str::to_owned) }
     }
 }
 
 fn words(code: &i32) -> io::Error {
     io::Error::from_raw_os_error(*code)
-}
-
-/// The text of an extended acknowledgement, which follows the rejected request.
-fn own_words(header: &NetlinkHeader, error: &ErrorMessage) -> Option<String> {
-    const HEADER: usize = 16;
-    const TEXT: u16 = 1;
-    if header.flags & NLM_F_ACK_TLVS == 0 {
-        return None;
-    }
-    let request = match header.flags & NLM_F_CAPPED {
-        0 => usize::try_from(u32::from_ne_bytes(error.header.get(..4)?.try_into().ok()?)).ok()?.next_multiple_of(4),
-        _ => HEADER,
-    };
-    Incoming::parse("an error", error.header.get(request..)?).ok()?.text(TEXT).ok()
 }

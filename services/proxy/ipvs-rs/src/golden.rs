@@ -79,7 +79,7 @@ fn leaves(message: &[u8]) -> BTreeMap<String, Vec<u8>> {
 
 fn written(change: &Change) -> Vec<u8> {
     let mut datagram = Vec::new();
-    message::write(change.request(), 0x1c, NLM_F_REQUEST | NLM_F_ACK, 7, &mut datagram);
+    message::write(change.request(), 0x1c, NLM_F_REQUEST | NLM_F_ACK, 7, &mut datagram).unwrap();
     datagram
 }
 
@@ -258,7 +258,7 @@ fn refusals_say_what_is_wrong() {
     for (name, change, reason) in cases {
         let message = message::read(&recorded(name).received[0]).unwrap().remove(0);
         let NetlinkPayload::Error(error) = &message.payload else { panic!("{name}: {message:?}") };
-        let refusal = Refusal::of(change.to_string(), Some(&change), &message.header, error);
+        let refusal = Refusal::of(change.to_string(), Some(&change), error);
         assert_eq!(refusal.reason, reason, "{name}");
         writeln!(text, "{refusal}").unwrap();
     }
@@ -274,7 +274,7 @@ fn refusals_say_what_is_wrong() {
 fn read_all(datagram: &[u8]) {
     for message in message::read(datagram).into_iter().flatten() {
         if let NetlinkPayload::Error(error) = &message.payload {
-            let _ = Refusal::of(String::new(), None, &message.header, error).to_string();
+            let _ = Refusal::of(String::new(), None, error).to_string();
         }
         let NetlinkPayload::InnerMessage(answer) = message.payload else { continue };
         let answer = answer.payload;

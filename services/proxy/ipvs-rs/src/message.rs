@@ -1,9 +1,10 @@
 //! Encodes requests and decodes answers as netlink messages.
 
-use std::fmt::Debug;
+use std::io;
 
 use netlink_packet_core::{
-    DecodeError, Emitable, NetlinkHeader, NetlinkMessage, NetlinkPayload, ParseableParametrized,
+    DecodeError, EmitWriter, Emitable, EncodeError, NetlinkHeader, NetlinkMessage, NetlinkPayload,
+    ParseableParametrized,
 };
 use netlink_packet_generic::{GenlFamily, GenlHeader, GenlMessage};
 
@@ -28,51 +29,65 @@ impl GenlFamily for Request {
         self.command
     }
 
-    fn version(&self) -> u8 {
+    fn outbound_version() -> u8 {
         1
     }
 }
 
 impl Emitable for Request {
-    fn buffer_len(&self) -> usize {
-        self.attributes.0.as_slice().buffer_len()
-    }
-
-    fn emit(&self, buffer: &mut [u8]) {
-        self.attributes.0.as_slice().emit(buffer);
+    fn emit_value(&self, out: &mut EmitWriter<'_>) -> Result<(), EncodeError> {
+        self.attributes.emit_value(out)
     }
 }
 
 /// An answer of the kernel, with its attributes not yet parsed.
 #[derive(Clone, Debug)]
-pub struct Answer(Vec<u8>);
+pub struct Answer {
+    command: u8,
+    attributes: Vec<u8>,
+}
 
 impl Answer {
     pub fn attributes(&self) -> Result<Incoming<'_>, Error> {
-        Incoming::parse("an answer", &self.0)
+        Incoming::parse("an answer", &self.attributes)
+    }
+}
+
+/// The parser needs a family, although answers of the controller family have this type too.
+impl GenlFamily for Answer {
+    fn family_name() -> &'static str {
+        Request::family_name()
+    }
+
+    fn command(&self) -> u8 {
+        self.command
+    }
+
+    fn outbound_version() -> u8 {
+        Request::outbound_version()
     }
 }
 
 impl ParseableParametrized<[u8], GenlHeader> for Answer {
-    fn parse_with_param(bytes: &[u8], _: GenlHeader) -> Result<Self, DecodeError> {
-        Ok(Self(bytes.to_vec()))
+    fn parse_with_param(bytes: &[u8], header: GenlHeader) -> Result<Self, DecodeError> {
+        Ok(Self { command: header.cmd, attributes: bytes.to_vec() })
     }
 }
 
 /// Appends a request to a datagram.
-pub fn write<T>(request: T, family: u16, flags: u16, sequence: u32, datagram: &mut Vec<u8>)
+///
+/// # Errors
+/// Returns an error if an attribute exceeds 64 KiB.
+pub fn write<T>(request: T, family: u16, flags: u16, sequence: u32, datagram: &mut Vec<u8>) -> io::Result<()>
 where
-    T: GenlFamily + Emitable + Debug,
+    T: GenlFamily + Emitable,
 {
     let mut header = NetlinkHeader::default();
     (header.flags, header.sequence_number) = (flags, sequence);
     let mut message = GenlMessage::from_payload(request);
     message.set_resolved_family_id(family);
-    let mut message = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(message));
-    message.finalize();
-    let start = datagram.len();
-    datagram.resize(start + message.buffer_len(), 0);
-    message.serialize(&mut datagram[start..]);
+    let message = NetlinkMessage::new(header, NetlinkPayload::InnerMessage(message));
+    message.emit(datagram).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))
 }
 
 /// Splits a datagram into its messages.

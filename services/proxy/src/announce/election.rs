@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn standing_follows_random_changes_of_nodes() {
-        use rand::{Rng, SeedableRng};
+        use rand::{RngExt, SeedableRng};
 
         let (mut random, address) =
             (rand::rngs::StdRng::seed_from_u64(test_seeds::seed(1)), IpAddr::from([192, 0, 2, 1]));

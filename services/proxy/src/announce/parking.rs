@@ -4,9 +4,8 @@
 use std::net::IpAddr;
 
 use anyhow::Result;
-use futures::TryStreamExt as _;
-use netfilter::{header, nft};
-use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, CacheInfo};
+use netfilter::{header, netlink::dump, nft};
+use netlink_packet_route::address::{AddressAttribute, AddressCacheInfo, AddressHeaderFlags};
 use objects::ip_family::Family;
 use rtnetlink::Handle;
 
@@ -35,11 +34,11 @@ add rule {ip} {TABLE} input {ip} daddr @addresses meta l4proto {{ tcp, udp }} re
     nft(&["--file", "-"], &script).await?;
 
     // The preferred lifetime is zero, so that the kernel does not choose it as a source address.
-    let mut lifetimes = CacheInfo::default();
+    let mut lifetimes = AddressCacheInfo::default();
     lifetimes.ifa_valid = LIFETIME_SECONDS;
-    let mut request = netlink()?.address().add(index, address, family.prefix_max());
+    let mut request = netlink()?.address().add_ip(index, address, family.prefix_max());
     let message = request.message_mut();
-    message.header.flags.set(AddressHeaderFlags::Nodad, address.is_ipv6());
+    message.header.flags.set(AddressHeaderFlags::NoDad, address.is_ipv6());
     message.attributes.retain(|attribute| !matches!(attribute, AddressAttribute::Broadcast(_)));
     message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
     Ok(request.execute().await?)
@@ -55,12 +54,11 @@ pub async fn unpark() -> Result<()> {
         let parked: Vec<IpAddr> =
             String::from_utf8_lossy(&set).split_whitespace().filter_map(|word| word.parse().ok()).collect();
         let handle = netlink()?;
-        for address in parked {
-            let found: Vec<_> = handle.address().get().set_address_filter(address).execute().try_collect().await?;
-            for message in found {
-                if !message.header.flags.contains(AddressHeaderFlags::Permanent) {
-                    handle.address().del(message).execute().await?;
-                }
+        let is_parked = |attribute: &AddressAttribute| matches!(attribute, AddressAttribute::Address(ip) | AddressAttribute::Local(ip) if parked.contains(ip));
+        for message in dump(|| handle.address().dump().execute()).await? {
+            if message.attributes.iter().any(is_parked) && !message.header.flags.contains(AddressHeaderFlags::Permanent)
+            {
+                handle.address().del(message).execute().await?;
             }
         }
         nft(&["delete", "table", ip, TABLE], "").await?;

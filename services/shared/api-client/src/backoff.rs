@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 /// Exponential backoff: each delay is twice the previous one, up to a maximum, and up to 20% shorter at random
 /// (jitter), so that many clients do not retry at the same time.

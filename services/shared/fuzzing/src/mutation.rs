@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 /// Inputs grow no longer.
 const LENGTH_MAX: usize = 64 << 10;

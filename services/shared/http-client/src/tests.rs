@@ -82,6 +82,7 @@ fn marked_as_ca() -> CertificateParams {
 }
 
 async fn accepts(options: Options, certificate: &rcgen::Certificate, key: &KeyPair) -> bool {
+    #[expect(deprecated, reason = "ring is the only provider; it has no post-quantum key exchange")]
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config =

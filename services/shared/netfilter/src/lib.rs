@@ -7,6 +7,7 @@
 mod family;
 mod forwarding;
 pub mod iptables;
+pub mod netlink;
 mod ruleset_check;
 
 use std::{process::Stdio, time::Duration};

@@ -63,7 +63,7 @@ pub async fn prepare(client: Client) -> Result<()> {
 pub async fn run(Users { client, mut rng, scenarios: names, duration }: Users) -> Result<Acknowledged> {
     let mut allowed = SCENARIOS.to_vec();
     allowed.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
-    let mut scenarios: Vec<Scenario> = allowed.choose_multiple(&mut rng, SCENARIOS_PER_SEED).copied().collect();
+    let mut scenarios: Vec<Scenario> = allowed.sample(&mut rng, SCENARIOS_PER_SEED).copied().collect();
     scenarios.extend([EDITOR; 2]);
     let mut users = Vec::new();
     for (number, (namespace, act)) in scenarios.into_iter().enumerate() {

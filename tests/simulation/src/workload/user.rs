@@ -9,7 +9,7 @@ use proto::{
     Kind, Object, Resource,
     k8s::{core::v1::Pod, meta::v1::DeleteOptions, policy::v1::Eviction},
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -124,8 +124,7 @@ impl User {
     pub async fn try_evict(&mut self, count: usize) -> Result<()> {
         let (mut pods, _) = self.client.list::<Pod>(self.namespace, Selection::default()).await.unwrap_or_default();
         pods.retain(objects::pod::is_live);
-        let names: Vec<String> =
-            pods.choose_multiple(&mut self.rng, count).map(|pod| pod.meta().name.clone()).collect();
+        let names: Vec<String> = pods.sample(&mut self.rng, count).map(|pod| pod.meta().name.clone()).collect();
         let mut requests = Vec::new();
         for name in &names {
             let target = Target { subresource: "eviction".to_owned(), ..target::<Pod>(self.namespace, name) };

@@ -1,6 +1,6 @@
 //! When the power of which machines is cut. Pure: the seed decides.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 /// Each period has one cut, early enough to leave time for the recovery.
 const PERIOD_SECONDS: u64 = 300;

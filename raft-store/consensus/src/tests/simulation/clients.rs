@@ -16,7 +16,7 @@ use proto::{
     etcdserverpb::{RangeRequest, ResponseHeader, WatchResponse},
     forestay::raft::v1::{Command, command::Action},
 };
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{
     super::super::RaftNode,

@@ -8,7 +8,7 @@ use proto::{
     etcdserverpb::{LeaseGrantRequest, PutRequest},
     forestay::raft::v1::{Command, command::Action},
 };
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::{hosts::Host, lease_clock::LeaseClock, network::Member, run::TICK};
 use state_machine::{self, EtcdError};

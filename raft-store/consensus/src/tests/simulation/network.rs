@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use proto::forestay::raft::v1::{
     self as wire, FingerprintResponse, LeaseResponse, Peer, Proposed, WitnessRequest, change_members_request::Change,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::sync::oneshot;
 use tonic::Status;
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 use linearizability::{History, Range, Recorder, Request, WatchOptions};
 use proto::forestay::raft::v1::{Joiner, Peer, change_members_request::Change};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
     super::{super::Timing, seeded_runtime},

@@ -144,12 +144,10 @@ fn settings(links: Links) -> Settings<'static, 'static> {
         Ok(())
     };
     let every_element = "*".parse::<Selector>().expect("`*` is a CSS selector");
-    Settings {
-        element_content_handlers: vec![(Cow::Owned(every_element), ElementContentHandlers::default().element(rewrite))],
-        memory_settings: MemorySettings { max_allowed_memory_usage: PARSER_BYTES_MAX, ..MemorySettings::default() },
-        strict: false,
-        ..Settings::new_send()
-    }
+    Settings::new_send()
+        .append_element_content_handler((Cow::Owned(every_element), ElementContentHandlers::default().element(rewrite)))
+        .with_memory_settings(MemorySettings::new().with_max_allowed_memory_usage(PARSER_BYTES_MAX))
+        .with_strict(false)
 }
 
 impl Decoder {

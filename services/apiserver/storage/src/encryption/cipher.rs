@@ -5,9 +5,12 @@ use aes_gcm::{
     aead::{Aead, KeyInit, Nonce, Payload, consts::U12},
     aes::{Aes128, Aes192, Aes256},
 };
-use cbc::cipher::{BlockDecryptMut, BlockEncryptMut, KeyIvInit, block_padding::Pkcs7};
-use crypto_secretbox::XSalsa20Poly1305;
-use rand::RngCore;
+use cbc::cipher::{BlockModeDecrypt, BlockModeEncrypt, KeyIvInit, block_padding::Pkcs7};
+use crypto_secretbox::{
+    XSalsa20Poly1305,
+    aead::{Aead as _, KeyInit as _},
+};
+use rand::Rng;
 
 /// Encrypts values with one key.
 pub(super) trait Cipher: Send + Sync {
@@ -21,7 +24,7 @@ pub(super) trait Cipher: Send + Sync {
 /// AES-GCM with 16, 24 or 32 bytes; `None` for another length. Binds values to their place.
 pub(super) fn aes_gcm(secret: &[u8]) -> Option<Box<dyn Cipher>> {
     fn with<C: KeyInit + Aead + Send + Sync + 'static>(secret: &[u8]) -> Option<Box<dyn Cipher>> {
-        Some(Box::new(Authenticated { cipher: C::new_from_slice(secret).ok()?, binds_place: true }))
+        Some(Box::new(Gcm(C::new_from_slice(secret).ok()?)))
     }
     match secret.len() {
         16 => with::<AesGcm<Aes128, U12>>(secret),
@@ -32,8 +35,7 @@ pub(super) fn aes_gcm(secret: &[u8]) -> Option<Box<dyn Cipher>> {
 
 /// NaCl's secretbox with 32 bytes; `None` for another length.
 pub(super) fn secretbox(secret: &[u8]) -> Option<Box<dyn Cipher>> {
-    let cipher = XSalsa20Poly1305::new_from_slice(secret).ok()?;
-    Some(Box::new(Authenticated { cipher, binds_place: false }))
+    Some(Box::new(Secretbox(XSalsa20Poly1305::new_from_slice(secret).ok()?)))
 }
 
 /// AES-CBC with PKCS #7 padding, and 16, 24 or 32 bytes; `None` for another length.
@@ -41,24 +43,36 @@ pub(super) fn aes_cbc(secret: &[u8]) -> Option<Box<dyn Cipher>> {
     matches!(secret.len(), 16 | 24 | 32).then(|| Box::new(AesCbc(secret.to_vec())) as Box<dyn Cipher>)
 }
 
-struct Authenticated<C> {
-    cipher: C,
-    binds_place: bool,
-}
+struct Gcm<C>(C);
 
-impl<C: Aead + Send + Sync> Cipher for Authenticated<C> {
+impl<C: Aead + Send + Sync> Cipher for Gcm<C> {
     fn encrypt(&self, value: &[u8], place: &[u8]) -> Vec<u8> {
         let mut nonce = Nonce::<C>::default();
         rand::rng().fill_bytes(&mut nonce);
-        let payload = Payload { msg: value, aad: if self.binds_place { place } else { b"" } };
-        let encrypted = self.cipher.encrypt(&nonce, payload).expect("a stored value is smaller than 64 GiB");
-        [nonce.as_slice(), &encrypted].concat()
+        let encrypted = self.0.encrypt(&nonce, Payload { msg: value, aad: place });
+        [nonce.as_slice(), &encrypted.expect("a stored value is smaller than 64 GiB")].concat()
     }
 
     fn decrypt(&self, encrypted: &[u8], place: &[u8]) -> Option<Vec<u8>> {
         let (nonce, encrypted) = encrypted.split_at_checked(Nonce::<C>::default().len())?;
-        let payload = Payload { msg: encrypted, aad: if self.binds_place { place } else { b"" } };
-        self.cipher.decrypt(Nonce::<C>::from_slice(nonce), payload).ok()
+        self.0.decrypt(nonce.try_into().ok()?, Payload { msg: encrypted, aad: place }).ok()
+    }
+}
+
+const SECRETBOX_NONCE_BYTES: usize = 24;
+
+struct Secretbox(XSalsa20Poly1305);
+
+impl Cipher for Secretbox {
+    fn encrypt(&self, value: &[u8], _place: &[u8]) -> Vec<u8> {
+        let nonce: [u8; SECRETBOX_NONCE_BYTES] = rand::random();
+        let encrypted = self.0.encrypt(&nonce.into(), value).expect("only associated data makes secretbox fail");
+        [nonce.as_slice(), &encrypted].concat()
+    }
+
+    fn decrypt(&self, encrypted: &[u8], _place: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, encrypted) = encrypted.split_first_chunk::<SECRETBOX_NONCE_BYTES>()?;
+        self.0.decrypt(nonce.into(), encrypted).ok()
     }
 }
 
@@ -69,8 +83,8 @@ struct AesCbc(Vec<u8>);
 
 impl Cipher for AesCbc {
     fn encrypt(&self, value: &[u8], _place: &[u8]) -> Vec<u8> {
-        fn with<C: KeyIvInit + BlockEncryptMut>(secret: &[u8], iv: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-            Some(C::new_from_slices(secret, iv).ok()?.encrypt_padded_vec_mut::<Pkcs7>(value))
+        fn with<C: KeyIvInit + BlockModeEncrypt>(secret: &[u8], iv: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+            Some(C::new_from_slices(secret, iv).ok()?.encrypt_padded_vec::<Pkcs7>(value))
         }
         let mut iv = [0; BLOCK];
         rand::rng().fill_bytes(&mut iv);
@@ -83,8 +97,8 @@ impl Cipher for AesCbc {
     }
 
     fn decrypt(&self, encrypted: &[u8], _place: &[u8]) -> Option<Vec<u8>> {
-        fn with<C: KeyIvInit + BlockDecryptMut>(secret: &[u8], iv: &[u8], encrypted: &[u8]) -> Option<Vec<u8>> {
-            C::new_from_slices(secret, iv).ok()?.decrypt_padded_vec_mut::<Pkcs7>(encrypted).ok()
+        fn with<C: KeyIvInit + BlockModeDecrypt>(secret: &[u8], iv: &[u8], encrypted: &[u8]) -> Option<Vec<u8>> {
+            C::new_from_slices(secret, iv).ok()?.decrypt_padded_vec::<Pkcs7>(encrypted).ok()
         }
         let (iv, encrypted) = encrypted.split_at_checked(BLOCK)?;
         match self.0.len() {

@@ -156,7 +156,7 @@ pub fn remove_annotations(object: &mut Value, names: &[&str]) {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
     use serde_json::json;
 
     use super::*;

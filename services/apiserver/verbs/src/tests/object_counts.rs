@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::k8s::core::v1::ConfigMap;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 

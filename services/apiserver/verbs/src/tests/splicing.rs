@@ -15,7 +15,7 @@ use proto::{
         meta::v1::MicroTime,
     },
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tonic::Status;
 
 use super::*;

@@ -69,7 +69,7 @@ pub async fn hold<T>(
         };
         let standing_by = async {
             let usable = addresses.iter().find(|address| server(local, **address).is_some());
-            let Some(address) = usable.or(addresses.first()) else { return std::future::pending::<Infallible>().await };
+            let Some(address) = usable.or(addresses.first()) else { std::future::pending::<!>().await };
             tokio::select! {
                 never = stand_by(local, *address, &candidacy, &held) => never,
                 never = follow_store(store, &candidacy) => never,

@@ -81,7 +81,7 @@ pub fn encrypted(local: &LocalMachine, options: &KeyOptions, store: Arc<dyn Stor
 
 /// Follows the cluster's keyring. It reads the store directly: the API is not ready while it lacks a key.
 pub async fn follow(local: &LocalMachine, options: &KeyOptions, api: &Api, store: &EncryptedStore) -> Infallible {
-    let Some(member) = &local.store else { return std::future::pending().await };
+    let Some(member) = &local.store else { std::future::pending::<!>().await };
     let follower = Follower { local, options, api, store, member };
     let following = async {
         let mut failures = 0_u32;

@@ -62,7 +62,7 @@ pub async fn follow(
     saved: Option<&Saved>,
     current: watch::Sender<Arc<impl SharedFlags>>,
 ) -> Infallible {
-    let Some(saved) = saved else { return std::future::pending().await };
+    let Some(saved) = saved else { std::future::pending::<!>().await };
     let follower = follower::Follower::new(saved.clone(), current);
     match local.store.clone() {
         Some(store) => on_master::run(&master::engine(local, &store), Records(store), follower).await,

@@ -102,7 +102,7 @@ fn run(agent: Result<Agent>) -> BoxFuture<'static, Infallible> {
         }
         let channel = match &agent.link {
             Link::Api(channel) => channel,
-            Link::Witness(mailbox) => return agent.work(mailbox.tasks.subscribe()).await,
+            Link::Witness(mailbox) => agent.work(mailbox.tasks.subscribe()).await,
         };
         let tasks = watch::Sender::new(None);
         tokio::select! {

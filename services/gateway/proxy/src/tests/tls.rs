@@ -13,6 +13,7 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
 
 use super::harness::*;
+use crate::config::tls::PROVIDER;
 
 /// A self-signed certificate for a name, and for the URI `spiffe://NAME`.
 pub struct Identity {
@@ -53,7 +54,10 @@ impl Identity {
         client: Option<&Self>,
         protocol: &str,
     ) -> std::io::Result<TlsStream<TcpStream>> {
-        let builder = ClientConfig::builder().with_root_certificates(self.roots());
+        let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(self.roots());
         let mut config = match client {
             Some(client) => {
                 builder.with_client_auth_cert(vec![client.certificate.clone()], client.key.clone_key()).unwrap()
@@ -72,8 +76,10 @@ impl Identity {
     }
 
     async fn spawn_backend(&self, client: &Self) -> SocketAddr {
-        let verifier = WebPkiClientVerifier::builder(client.roots()).build().unwrap();
-        let config = ServerConfig::builder()
+        let verifier = WebPkiClientVerifier::builder_with_provider(client.roots(), PROVIDER.clone()).build().unwrap();
+        let config = ServerConfig::builder_with_provider(PROVIDER.clone())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_client_cert_verifier(verifier)
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key());
         let (acceptor, (listener, address)) = (TlsAcceptor::from(Arc::new(config.unwrap())), listen().await);
@@ -191,7 +197,11 @@ async fn unverified_backend_may_have_a_version_1_certificate() {
     der[version + 4] = 0;
     let key = rustls::crypto::ring::sign::any_supported_type(&db.key).unwrap();
     let resolver = SingleCertAndKey::from(CertifiedKey::new(vec![der.into()], key));
-    let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(resolver));
+    let config = ServerConfig::builder_with_provider(PROVIDER.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(resolver));
     tokio::spawn(async move {
         let stream = listener.accept().await.unwrap().0;
         serve_echo(Box::new(TlsAcceptor::from(Arc::new(config)).accept(stream).await.unwrap()), "tls").await;

@@ -6,6 +6,9 @@
 use std::{fmt::Debug, io};
 
 use ipnet::IpNet;
+use netlink_packet_core::{
+    Emitable, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload, ParseableParametrized,
+};
 use netlink_packet_generic::{
     GenlFamily, GenlHeader, GenlMessage,
     ctrl::{GenlCtrl, GenlCtrlCmd, nlas::GenlCtrlAttrs},
@@ -15,12 +18,7 @@ use netlink_packet_wireguard::{
     WireguardMessage, WireguardPeer, WireguardPeerAttribute as PeerAttribute, WireguardPeerFlags,
 };
 use process_runtime::ports_and_paths;
-use rtnetlink::{
-    packet_core::{
-        Emitable, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload, ParseableParametrized,
-    },
-    sys::{AsyncSocket, AsyncSocketExt, TokioSocket, protocols::NETLINK_GENERIC},
-};
+use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, TokioSocket};
 
 use super::{
     interface::INTERFACE,
@@ -151,13 +149,13 @@ where
     message.finalize();
     let mut sent = vec![0; message.buffer_len()];
     message.serialize(&mut sent);
-    let socket = TokioSocket::new(NETLINK_GENERIC)?;
+    let socket = TokioSocket::new(libc::NETLINK_GENERIC)?;
     socket.send(&sent).await?;
     let mut answers = Vec::new();
+    let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
     loop {
-        let mut datagram: Vec<u8> = Vec::with_capacity(DATAGRAM_BYTES_MAX);
-        socket.recv(&mut datagram).await?;
-        let mut rest = datagram.as_slice();
+        let length = socket.recv(&mut datagram).await?;
+        let mut rest = &datagram[..length];
         while !rest.is_empty() {
             // The decoder's error may quote the message.
             let answer = NetlinkMessage::<GenlMessage<F>>::deserialize(rest)

@@ -3,18 +3,14 @@
 //! The whole pod CIDR of the cluster is routed into it, and WireGuard rejects what no peer is for. Without the interface the
 //! pod network's `unreachable` route applies. The packet filter drops what a more specific route leads elsewhere.
 
-use futures::TryStreamExt;
 use objects::ip_family::{Cidrs, Family, nth_address};
 use process_runtime::ports_and_paths::WIREGUARD;
-use rtnetlink::{
-    Handle, LinkUnspec, LinkWireguard,
-    packet_route::route::{RouteAttribute, RouteMessage},
-};
+use rtnetlink::{Handle, LinkUnspec, LinkWireguard, packet_route::route::RouteAttribute};
 
 use crate::{
     Error,
     kernel_routes::delete_link,
-    netlink::{alias, assign_address, destination, every_route, link, netlink_error, route_to, with_address},
+    netlink::{alias, assign_address, destination, link, list_routes, netlink_error, route_to, with_address},
 };
 
 pub const INTERFACE: &str = crate::config::WIREGUARD_INTERFACE;
@@ -31,14 +27,14 @@ pub async fn create(handle: &Handle, pods: Cidrs) -> Result<u32, Error> {
     added.map_err(netlink_error(format!("cannot create {INTERFACE}")))?;
     let created = link(handle, INTERFACE).await?;
     let index = created.ok_or_else(|| Error::Refused(format!("{INTERFACE} disappeared")))?.header.index;
-    let marked = LinkUnspec::new_with_index(index).alias(wanted).build();
+    let marked = LinkUnspec::new_with_ifindex(index).alias(wanted).build();
     handle.link().set(marked).execute().await.map_err(netlink_error(format!("cannot set the alias of {INTERFACE}")))?;
     Ok(index)
 }
 
 /// The node's own address there is the first of its pod CIDR, which no pod gets: peers accept none from outside of that.
 pub async fn bring_up(handle: &Handle, index: u32, mtu: u32, pods: Cidrs, cluster: Cidrs) -> Result<(), Error> {
-    let up = handle.link().set(LinkUnspec::new_with_index(index).mtu(mtu).up().build()).execute().await;
+    let up = handle.link().set(LinkUnspec::new_with_ifindex(index).mtu(mtu).up().build()).execute().await;
     up.map_err(netlink_error(format!("cannot bring {INTERFACE} up (it needs UDP port {WIREGUARD})")))?;
     for all in cluster.iter() {
         let mut route = route_to(all).output_interface(index);
@@ -48,7 +44,7 @@ pub async fn bring_up(handle: &Handle, index: u32, mtu: u32, pods: Cidrs, cluste
                 .map_err(netlink_error(format!("cannot assign {own} to {INTERFACE}")))?;
             route = with_address(route, RouteAttribute::PrefSource, own);
         }
-        let added = handle.route().add(route.build()).replace().execute().await;
+        let added = handle.route().replace(route.build()).execute().await;
         added.map_err(netlink_error(format!("route {all} into {INTERFACE}")))?;
     }
     Ok(())
@@ -57,8 +53,7 @@ pub async fn bring_up(handle: &Handle, index: u32, mtu: u32, pods: Cidrs, cluste
 /// The kernel removes the routes when the interface is deleted, goes down or loses its address.
 pub async fn has_routes(handle: &Handle, index: u32, cluster: Cidrs) -> bool {
     for all in cluster.iter() {
-        let listed = handle.route().get(every_route(Family::of_network(all))).execute();
-        let routes: Vec<RouteMessage> = listed.try_collect().await.unwrap_or_default();
+        let routes = list_routes(handle, Family::of_network(all)).await.unwrap_or_default();
         let through = RouteAttribute::Oif(index);
         if !routes.iter().any(|route| destination(route) == Some(all) && route.attributes.contains(&through)) {
             return false;

@@ -36,8 +36,7 @@ impl<'a> Batch<'a> {
         for Update { set, name, object } in updates {
             let earlier = if count > 1 { newest.insert((set, name.clone()), object.clone()) } else { None };
             let set = &sets[set];
-            let cached =
-                || caches.indexers.read_recursive().kinds[set.slot.at].get(&name.namespace, &name.name).cloned();
+            let cached = || caches.indexers.read().kinds[set.slot.at].get(&name.namespace, &name.name).cloned();
             let (before, after) = (earlier.unwrap_or_else(cached).map(Version::new), object.map(Version::new));
             match (&before, &after) {
                 (None, None) => continue,

@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use parking_lot::RwLock;
+use parking_lot::{RecursiveRwLock, RwLock};
 
 use super::{
     ObjectName,
@@ -43,7 +43,7 @@ pub(super) struct Slot {
 #[derive(Default)]
 pub(super) struct Caches {
     /// One lock, so that a reader sees all caches and aggregates at one revision.
-    pub(super) indexers: RwLock<Indexers>,
+    pub(super) indexers: RecursiveRwLock<Indexers>,
     pub(super) decoded: Arc<Decoded>,
     /// The uids of objects that exist, but had a version that could not be decoded.
     pub(super) undecodable: RwLock<std::collections::HashSet<String>>,
@@ -227,7 +227,7 @@ enum Scope<'a> {
 impl Untyped {
     /// Recursive: this thread may hold a [`crate::ReadGuard`].
     fn read<T>(&self, read: impl FnOnce(&Indexer) -> T) -> T {
-        read(&self.caches.indexers.read_recursive().kinds[self.slot])
+        read(&self.caches.indexers.read().kinds[self.slot])
     }
 
     fn get(&self, namespace: &str, name: &str) -> Option<Arc<Cached>> {

@@ -31,7 +31,7 @@ use std::{
     time::Instant,
 };
 
-use parking_lot::{Mutex, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLockReadGuard};
 use proto::Resource;
 use tokio::sync::{mpsc, watch};
 
@@ -87,7 +87,7 @@ struct Progress {
 /// A read lock over all caches of a reflector: everything read while it is held is of one revision. Hold it for
 /// microseconds, since it blocks updates.
 pub struct ReadGuard<'reflector> {
-    _indexers: RwLockReadGuard<'reflector, Indexers>,
+    _indexers: RecursiveRwLockReadGuard<'reflector, Indexers>,
     revision: u64,
 }
 
@@ -128,8 +128,8 @@ impl Reflector {
     }
 
     /// Recursive: this thread may hold a [`ReadGuard`].
-    fn indexers(&self) -> RwLockReadGuard<'_, Indexers> {
-        self.0.caches.indexers.read_recursive()
+    fn indexers(&self) -> RecursiveRwLockReadGuard<'_, Indexers> {
+        self.0.caches.indexers.read()
     }
 
     /// The objects with `value` in an index of metadata, of all resources: group, resource and object.

@@ -140,7 +140,7 @@ impl WatchedSet {
         let listed = std::mem::take(&mut self.listed);
         self.is_listed = true;
         let names: HashSet<&ObjectName> = listed.iter().map(|object| &object.name).collect();
-        let indexers = caches.indexers.read_recursive();
+        let indexers = caches.indexers.read();
         let deleted = indexers.kinds[self.slot.at].iter().filter(|object| !names.contains(&object.name));
         let deleted = deleted.map(|object| Update { set, name: object.name.clone(), object: None });
         let present =
@@ -150,9 +150,7 @@ impl WatchedSet {
 
     /// All versions of an object share one copy of its name.
     pub(super) fn name(&mut self, caches: &Caches, identity: &Identity<'_>) -> ObjectName {
-        if let Some(present) =
-            caches.indexers.read_recursive().kinds[self.slot.at].get(identity.namespace, identity.name)
-        {
+        if let Some(present) = caches.indexers.read().kinds[self.slot.at].get(identity.namespace, identity.name) {
             return present.name.clone();
         }
         if *self.namespace != *identity.namespace {

@@ -378,6 +378,7 @@ impl PeerCertificate {
     }
 }
 
+#[expect(deprecated, reason = "ring is the only provider; it has no post-quantum key exchange")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

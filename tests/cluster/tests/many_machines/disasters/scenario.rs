@@ -1,6 +1,6 @@
 //! Generates the cluster and the steps of a run from its seed.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 const STEPS: usize = 4;
 

@@ -1,6 +1,6 @@
 //! The keys of stored values, which are derived from what a KMS plugin decrypts. Pure, but for random numbers.
 
-use rand::RngCore;
+use rand::Rng;
 use ring::hkdf::{HKDF_SHA256, Prk};
 
 use super::api::EncryptedDekSourceType as SourceType;

@@ -16,7 +16,7 @@ use std::{
 
 use hyper_util::rt::TokioIo;
 use prost::Message;
-use rand::RngCore;
+use rand::Rng;
 use tokio::{net::UnixStream, sync::watch, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{

@@ -106,17 +106,16 @@ impl ReplicationLink {
         let device = Device::open().await?.for_interface(INTERFACE, REPLICATION);
         let (key, found) = device.configure().await.context("cannot set the WireGuard key and port")?;
         let mtu = uplink_mtu(&self.local).await.unwrap_or(ETHERNET_MTU).min(ETHERNET_MTU).saturating_sub(OVERHEAD);
-        let up = handle.link().set(LinkUnspec::new_with_index(index).mtu(mtu).up().build()).execute().await;
+        let up = handle.link().set(LinkUnspec::new_with_ifindex(index).mtu(mtu).up().build()).execute().await;
         up.with_context(|| format!("cannot bring {INTERFACE} up (it needs UDP port {REPLICATION})"))?;
         for pair in pairs {
             let [local, remote] = pair.addresses(&self.local.name);
             assign_address(&handle, index, local).await.with_context(|| format!("cannot assign {local}"))?;
             // With an earlier partner, this node may have had the other address.
-            let former = handle.address().add(index, remote, 32).message_mut().clone();
-            let _ = handle.address().del(former).execute().await;
+            let _ = handle.address().del_ip(index, remote, 32).execute().await;
         }
         let route = route_to(filter::network()).output_interface(index).build();
-        handle.route().add(route).replace().execute().await.context("cannot add the link's route")?;
+        handle.route().replace(route).execute().await.context("cannot add the link's route")?;
         info!(?pairs, mtu, "the replication link is set up");
         Ok(Installed { device, index, key, found, peers: Peers::new() })
     }

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, bail, ensure};
 use model::jsonpath::MissingKeys;
 
-pub use functions::is_printable;
 use parse::{Command, Node, Operand, Pipeline, Term};
 pub use value::Value;
 

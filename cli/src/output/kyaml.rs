@@ -1,8 +1,7 @@
 //! `-o kyaml`: YAML in flow style, with all text in quotes (KEP-5295).
 
+use objects::unicode::is_printable;
 use serde_json::Value;
-
-use super::go_template::is_printable;
 
 /// A document, with the line that begins it.
 pub fn to_string(value: &Value) -> String {

@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 use anyhow::{Context as _, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
+use objects::unicode::is_printable;
+
 use super::{Value, printf::printf};
 
 pub const NAMES: [&str; 20] = [
@@ -167,10 +169,4 @@ fn query(byte: u8) -> Vec<u8> {
         _ if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => vec![byte],
         _ => percent_encoding::percent_encode_byte(byte).into(),
     }
-}
-
-/// Whether Go leaves a letter as it is within quotes.
-pub fn is_printable(c: char) -> bool {
-    // Rust escapes the same letters, but for these; after another letter it leaves combining marks alone.
-    "\\'\"".contains(c) || format!("a{c}").escape_debug().count() == 2
 }

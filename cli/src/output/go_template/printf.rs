@@ -3,7 +3,9 @@
 use anyhow::{bail, ensure};
 use objects::json::go_float;
 
-use super::{Value, functions::is_printable};
+use objects::unicode::is_printable;
+
+use super::Value;
 
 /// Go's limit for widths and precisions.
 const WIDTH_MAX: usize = 1_000_000;

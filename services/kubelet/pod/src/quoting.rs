@@ -1,5 +1,7 @@
 //! Go string literals, which readers of downward API files parse with `strconv.Unquote`. Pure.
 
+use objects::unicode::is_printable;
+
 pub fn quote(text: &str) -> String {
     let mut quoted = String::from('"');
     for letter in text.chars() {
@@ -15,11 +17,6 @@ pub fn quote(text: &str) -> String {
         }
     }
     quoted + "\""
-}
-
-/// Rust and Go escape the same Unicode categories, except that Rust also escapes a leading combining mark.
-fn is_printable(letter: char) -> bool {
-    format!("a{letter}").escape_debug().count() == 2
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ pub mod secret_type;
 pub mod selector;
 pub mod signer;
 pub mod taint;
+pub mod unicode;
 pub mod validate;
 pub mod volume;
 pub mod yaml;

@@ -135,9 +135,10 @@ pub fn splice_resource_version(raw: &Bytes, revision: u64) -> Result<Bytes, Erro
 /// # Errors
 /// Returns an error if the object or its metadata is not protobuf.
 pub fn with_resource_version(raw: &[u8], revision: u64) -> Result<Bytes, Error> {
-    let mut digits: SmallVec<u8, 20> = std::iter::successors(Some(revision), |rest| (*rest >= 10).then_some(rest / 10))
-        .map(|rest| b'0' + (rest % 10) as u8)
-        .collect();
+    let mut digits: SmallVec<[u8; 20]> =
+        std::iter::successors(Some(revision), |rest| (*rest >= 10).then_some(rest / 10))
+            .map(|rest| b'0' + (rest % 10) as u8)
+            .collect();
     digits.reverse();
     let (before, metadata, after) = around_metadata(raw)?;
     let (head, tail) = around_resource_version(metadata)?;

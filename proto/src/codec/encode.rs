@@ -111,7 +111,7 @@ impl Encoder {
         first: &mut bool,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        let mut values: SmallVec<(u16, Value<'_>), 16> = SmallVec::new();
+        let mut values: SmallVec<[(u16, Value<'_>); 16]> = SmallVec::new();
         let (mut in_order, mut previous) = (true, 0);
         let mut fields = Fields::new(bytes);
         while let Some((number, value)) = fields.next()? {
@@ -275,7 +275,7 @@ impl Encoder {
         if depth >= DEPTH_MAX {
             return Err(Error::Depth { path: String::new() });
         }
-        let mut entries: SmallVec<MapEntry<'_>, 8> = SmallVec::with_capacity(present.len());
+        let mut entries: SmallVec<[MapEntry<'_>; 8]> = SmallVec::with_capacity(present.len());
         for (_, entry) in present {
             let Value::Bytes(entry) = entry else { return Err(wrong("expected a map entry, found a number")) };
             let (mut key, mut value) = (&b""[..], None);

@@ -91,13 +91,13 @@ impl RequestInfo {
     fn of_resource(method: &Method, uri: &Uri) -> Option<Self> {
         let path = uri.path();
         let sent = || path.split('/').skip(1).take(SEGMENTS_MAX);
-        let decoded: SmallVec<Cow<'_, str>, SEGMENTS_MAX> = sent()
+        let decoded: SmallVec<[Cow<'_, str>; SEGMENTS_MAX]> = sent()
             .take_while(|part| !part.is_empty())
             .map_while(|part| {
                 if part.contains('%') { percent_decoded(part).map(Cow::Owned) } else { Some(Cow::Borrowed(part)) }
             })
             .collect();
-        let segments: SmallVec<&str, SEGMENTS_MAX> = decoded.iter().map(|part| &**part).collect();
+        let segments: SmallVec<[&str; SEGMENTS_MAX]> = decoded.iter().map(|part| &**part).collect();
         let (group, version, parts) = match segments.as_slice() {
             ["api", version, parts @ ..] => ("", *version, parts),
             ["apis", group, version, parts @ ..] => (*group, *version, parts),

@@ -26,7 +26,7 @@ pub fn write_sorted(value: &Value, out: &mut Vec<u8>) {
 
 /// As [`write_sorted`], for an object with these fields.
 pub fn write_sorted_object<'a>(fields: impl IntoIterator<Item = (&'a String, &'a Value)>, out: &mut Vec<u8>) {
-    let mut fields: SmallVec<(&String, &Value), 8> = fields.into_iter().collect();
+    let mut fields: SmallVec<[(&String, &Value); 8]> = fields.into_iter().collect();
     fields.sort_unstable_by_key(|field| field.0);
     out.push(b'{');
     for (index, (name, value)) in fields.iter().enumerate() {

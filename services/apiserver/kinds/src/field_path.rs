@@ -19,7 +19,7 @@ pub(crate) trait LazyPath: fmt::Display + Copy {}
 impl<T: fmt::Display + Copy> LazyPath for T {}
 
 /// A path such as `spec.containers[0].image`.
-pub(crate) struct FieldPath(SmallVec<u8, 96>);
+pub(crate) struct FieldPath(SmallVec<[u8; 96]>);
 
 impl FieldPath {
     pub fn new(text: fmt::Arguments<'_>) -> Self {
@@ -35,7 +35,7 @@ impl FieldPath {
 
 impl Write for FieldPath {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0.extend(text.as_bytes());
+        self.0.extend_from_slice(text.as_bytes());
         Ok(())
     }
 }

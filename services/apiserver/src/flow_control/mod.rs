@@ -156,7 +156,7 @@ impl FlowControl {
         let generation = self.current.read().clone();
         let configuration = &generation.configuration;
         // Levels are always entered in the same order, so two requests cannot wait for each other.
-        let mut demands = SmallVec::<(usize, Demand), 2>::new();
+        let mut demands = SmallVec::<[(usize, Demand); 2]>::new();
         for (index, part) in parts.iter().enumerate() {
             let schema = configuration.schema_of(user, part);
             let level = configuration.schemas[schema].level;

@@ -277,7 +277,7 @@ fn deal(hash: u64, deck: usize, hand_size: usize) -> Vec<usize> {
         // One of the cards that are left, numbered without those in the hand.
         let mut card = (hash % left) as usize;
         hash /= left;
-        let mut dealt = smallvec::SmallVec::<usize, 16>::from(&hand[..]);
+        let mut dealt = smallvec::SmallVec::<[usize; 16]>::from_slice(&hand);
         dealt.sort_unstable();
         for other in dealt {
             card += usize::from(card >= other);

@@ -94,8 +94,8 @@ impl Alternative<'_> {
 }
 
 /// The alternatives by descending quality; of equal ones those with wildcards last, and else in the client's order.
-fn alternatives(accept: &str) -> SmallVec<Alternative<'_>, 4> {
-    let mut alternatives: SmallVec<Alternative<'_>, 4> = accept.split(',').map(alternative).collect();
+fn alternatives(accept: &str) -> SmallVec<[Alternative<'_>; 4]> {
+    let mut alternatives: SmallVec<[Alternative<'_>; 4]> = accept.split(',').map(alternative).collect();
     let wildcards = |alternative: &Alternative<'_>| alternative.media_type.matches('*').count();
     alternatives.sort_by(|a, b| b.quality.total_cmp(&a.quality).then_with(|| wildcards(a).cmp(&wildcards(b))));
     alternatives

@@ -22,11 +22,11 @@ impl<'writer> FormatFields<'writer> for BufferedFields {
     }
 }
 
-struct Buffer(SmallVec<u8, 256>);
+struct Buffer(SmallVec<[u8; 256]>);
 
 impl fmt::Write for Buffer {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0.extend(text.as_bytes());
+        self.0.extend_from_slice(text.as_bytes());
         Ok(())
     }
 }

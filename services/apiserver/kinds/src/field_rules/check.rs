@@ -42,7 +42,7 @@ pub(crate) fn check(message: &str, draft: &Draft, part: Part, causes: &mut Cause
     }
 }
 
-fn values(message: &[u8]) -> SmallVec<(u32, Value<'_>), 24> {
+fn values(message: &[u8]) -> SmallVec<[(u32, Value<'_>); 24]> {
     fields(message).map(|field| (field.number, field.value)).collect()
 }
 
@@ -53,7 +53,7 @@ fn is_checked_if_absent(branch: &Branch) -> bool {
 
 fn check_field(branch: &Branch, message: &[(u32, Value<'_>)], parent: &Path<'_>, causes: &mut Causes) {
     let (field, path) = (branch.field, Path::Field(parent, branch.field));
-    let mut elements: SmallVec<Value<'_>, 8> = SmallVec::new();
+    let mut elements: SmallVec<[Value<'_>; 8]> = SmallVec::new();
     for (number, value) in message {
         match (value, field.field_type) {
             _ if *number != field.number => {}

@@ -108,7 +108,7 @@ impl<'a> Changes<'a> {
 pub(super) type Compared<'a> = (Changes<'a>, Option<Change>);
 
 /// The two states of a list's elements, by path element.
-pub(super) struct Elements<'a, T>(SmallVec<(PathElement<'a>, State, T), 8>);
+pub(super) struct Elements<'a, T>(SmallVec<[(PathElement<'a>, State, T); 8]>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {

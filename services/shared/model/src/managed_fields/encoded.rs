@@ -41,12 +41,12 @@ pub fn changes<'a>(message: MessageId, old: &'a [u8], new: &'a [u8]) -> Result<C
 /// The fields of one encoded message, ordered by number.
 struct Present<'a> {
     exists: bool,
-    values: SmallVec<(u32, Value<'a>), 16>,
+    values: SmallVec<[(u32, Value<'a>); 16]>,
 }
 
 impl<'a> Present<'a> {
     fn read(message: Option<&'a [u8]>) -> Result<Self, Malformed> {
-        let mut values: SmallVec<(u32, Value<'a>), 16> = SmallVec::new();
+        let mut values: SmallVec<[(u32, Value<'a>); 16]> = SmallVec::new();
         let mut fields = Fields::new(message.unwrap_or_default());
         while let Some(field) = fields.next()? {
             values.push(field);

@@ -182,7 +182,7 @@ pub(super) fn decode_affected<'a>(
 
 /// The entries to store, in Kubernetes' order.
 pub(super) fn encode(managers: &[Manager<'_>]) -> Vec<ManagedFieldsEntry> {
-    let mut managers: SmallVec<&Manager<'_>, 8> = managers.iter().filter(|manager| manager.owns_fields()).collect();
+    let mut managers: SmallVec<[&Manager<'_>; 8]> = managers.iter().filter(|manager| manager.owns_fields()).collect();
     managers.sort_by_key(|manager| {
         (!manager.is_applied, manager.seconds(), manager.name, manager.api_version, manager.subresource)
     });
@@ -211,7 +211,7 @@ pub fn are_equal_but_for_times(entries: &[ManagedFieldsEntry], others: &[Managed
 
 /// Unites the oldest updates, one entry per version, until few enough managers are left.
 pub(super) fn unite_old_updates(managers: &mut Vec<Manager<'_>>) {
-    let mut updates: SmallVec<usize, 16> = (0..managers.len()).filter(|at| !managers[*at].is_applied).collect();
+    let mut updates: SmallVec<[usize; 16]> = (0..managers.len()).filter(|at| !managers[*at].is_applied).collect();
     let mut surplus = updates.len().saturating_sub(UPDATE_MANAGERS_MAX);
     if surplus == 0 {
         return;

@@ -14,7 +14,7 @@ struct File<'a> {
     origin: Origin<'a>,
 }
 
-type Files<'a> = SmallVec<File<'a>, 4>;
+type Files<'a> = SmallVec<[File<'a>; 4]>;
 
 /// The type of a volume or of a part of a projected volume, and the name of its object.
 #[derive(Clone, Copy)]

@@ -55,7 +55,7 @@ pub(super) fn validate(volumes: &[Volume], field: &str, causes: &mut Causes) {
 }
 
 /// The JSON names of the sources that are set. Of several sources, the first one counts.
-fn sources(source: &VolumeSource) -> SmallVec<&'static str, 2> {
+fn sources(source: &VolumeSource) -> SmallVec<[&'static str; 2]> {
     let all = [
         ("emptyDir", source.empty_dir.is_some()),
         ("hostPath", source.host_path.is_some()),

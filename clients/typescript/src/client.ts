@@ -1,6 +1,7 @@
 import dns from "node:dns/promises";
 import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { checkServerIdentity } from "node:tls";
 
 import {
   create, type DescMessage, type DescMethodServerStreaming, type DescMethodUnary, fromBinary, type MessageInitShape,
@@ -89,11 +90,13 @@ export class Client {
     const isSingle = first !== undefined && addresses.length === 1;
     // gRPC tries a list of addresses in turn, and verifies one name for all.
     const address = isSingle ? `dns:///${authority(...first)}` : await addressList(addresses);
-    // Node.js asks servers for names, not for addresses.
-    const isNamed = isSingle && !(isIP(first[0]) && config.ca);
-    const name = config.serverName ?? (isNamed ? undefined : API_NAME);
-    const options = name ? { ...CHANNEL_OPTIONS, "grpc.ssl_target_name_override": name, "grpc.default_authority": name } : CHANNEL_OPTIONS;
-    return new Client(new grpc.Client(address, credentialsOf(config), options), config, fieldManager);
+    const usesHost = isSingle && !(isIP(first[0]) && config.ca);
+    const verified = config.serverName ?? (usesHost ? first[0] : API_NAME);
+    // Node.js rejects an IP address as the TLS server name, but can verify a certificate for one.
+    const name = isIP(verified) ? API_NAME : verified;
+    const options: grpc.ChannelOptions = { ...CHANNEL_OPTIONS, "grpc.ssl_target_name_override": name };
+    if (config.serverName || !usesHost) options["grpc.default_authority"] = name;
+    return new Client(new grpc.Client(address, credentialsOf(config, verified), options), config, fieldManager);
   }
 
   /** As kubectl finds it: `file`, else $KUBECONFIG, else ~/.kube/config. */
@@ -329,8 +332,11 @@ async function twice<Answer>(read: () => Promise<Answer>): Promise<Answer> {
   }
 }
 
-function credentialsOf({ ca, certificate, key, token }: Config): grpc.ChannelCredentials {
-  const channel = grpc.credentials.createSsl(ca ?? null, key ?? null, certificate ?? null);
+/** The server's certificate must be valid for `host`, a name or an IP address. */
+function credentialsOf({ ca, certificate, key, token }: Config, host: string): grpc.ChannelCredentials {
+  const channel = grpc.credentials.createSsl(ca ?? null, key ?? null, certificate ?? null, {
+    checkServerIdentity: (_name, presented) => checkServerIdentity(host, presented),
+  });
   if (!token) return channel;
   const bearer = grpc.credentials.createFromMetadataGenerator((_options, callback) => {
     try {

@@ -110,6 +110,13 @@ test("a watch throws certificate errors", async () => {
   }
 });
 
+test("a server name that is an IP address is verified against the certificate", async () => {
+  const listed = await Client.connect({ ...config, serverName: "127.0.0.1" });
+  await assert.doesNotReject(listed.list(NodeSchema).finally(() => listed.close()));
+  const other = await Client.connect({ ...config, serverName: "127.0.0.77" });
+  await assert.rejects(other.list(NodeSchema).finally(() => other.close()), { message: /ERR_TLS_CERT_ALTNAME_INVALID|does not match/ });
+});
+
 test("a watch throws for rejected credentials and unknown kinds", async () => {
   const expired = readFileSync(process.env.EXPIRED ?? "");
   for (const [credentials, message] of [

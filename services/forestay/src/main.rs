@@ -181,6 +181,7 @@ fn grammar_for(first_argument: &str) -> clap::Command {
 }
 
 fn main() {
+    rust_allocator::allow_huge_pages_in_children();
     gateway_node::child::exit_if_asked();
     name_service::configure(cfg!(target_feature = "crt-static"));
     console::exit_if_asked();

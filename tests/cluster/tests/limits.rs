@@ -203,3 +203,18 @@ async fn under_a_cap_on_memory_the_server_refuses_what_is_beyond_its_limits_and_
     client.create(&config_map("afterwards")).await.unwrap();
     assert!(server.is_running());
 }
+
+/// Containers of the built-in runtime inherit this setting.
+#[tokio::test]
+async fn the_allocator_does_not_disable_huge_pages_for_child_processes() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = fake_node_settings(folder.path(), &[]);
+    let process = Process::forestay(&up_arguments(&settings, &[]), &folder.path().join("log"));
+    admin_client(&settings).await;
+    nix::sys::prctl::set_thp_disable(false).unwrap();
+    let setting = |pid: u32| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        status.lines().find(|line| line.starts_with("THP_enabled:")).unwrap().to_owned()
+    };
+    assert_eq!(setting(process.id()), setting(std::process::id()));
+}

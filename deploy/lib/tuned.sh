@@ -1,6 +1,9 @@
 # shellcheck shell=bash disable=SC2154 # machine.sh sets the architecture's variables
 # The packaged and benchmarked build: static, with LTO and profile-guided optimization (docs/design/0084).
 
+# shellcheck source=deploy/lib/llvm.sh
+. "$root/deploy/lib/llvm.sh"
+
 # Every cargo command selects the same packages, so that dependencies get the same features and symbol names.
 tuned_packages=(-p forestay -p stay -p raft-store -p tests -p vm -p store-bench)
 
@@ -79,7 +82,7 @@ choose_profile() {
     elif [ "$(package_manager)" != apt-get ] || ! unshare --net --mount true 2>/dev/null; then
         obstacle="the training workloads need Debian, and root with permission to create namespaces"
     elif ! find_llvm_profdata; then
-        obstacle="no llvm-profdata matches this Rust; run \`rustup component add llvm-tools\`, or install micromamba"
+        obstacle="no llvm-profdata matches this Rust; run \`rustup component add llvm-tools\`"
     else
         update_profile
         return
@@ -87,17 +90,6 @@ choose_profile() {
     [ "${FORESTAY_PGO:-}" != require ] || fail "cannot use profile-guided optimization: $obstacle"
     say "Warning: building larger and slower binaries without profile-guided optimization: $obstacle"
     return 1
-}
-
-# find_llvm_profdata: sets `llvm_profdata`. The format of raw profiles changes between major versions of LLVM.
-find_llvm_profdata() {
-    local major prefix
-    major=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-    prefix=$CARGO_TARGET_DIR/llvm-tools-$major
-    for llvm_profdata in "$(rustc --print target-libdir)/../bin/llvm-profdata" "llvm-profdata-$major" "$prefix/bin/llvm-profdata"; do
-        if has "$llvm_profdata"; then return; fi
-    done
-    has micromamba && micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "llvm-tools=$major"
 }
 
 # update_profile: trains again if a server has changed. It runs in a condition, where `set -e` has no effect.

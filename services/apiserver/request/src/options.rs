@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use objects::unicode::is_printable;
+
 use crate::{
     Causes, WriteOptions,
     status_error::{Result, StatusError},
@@ -63,7 +65,19 @@ pub fn invalid_options(kind: &str, causes: Causes) -> StatusError {
     StatusError::invalid_kind("meta.k8s.io", kind, "", causes.into_causes())
 }
 
-fn is_printable(c: char) -> bool {
-    let is_invisible = matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
-    c == ' ' || !(c.is_control() || c.is_whitespace() || is_invisible)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Kubernetes applies Go's `unicode.IsPrint` to both.
+    #[test]
+    fn unprintable_characters_are_rejected_in_managers_and_dropped_from_user_agents() {
+        for character in ['\t', '\u{61c}', '\u{e000}', '\u{e0001}'] {
+            let name = format!("u\u{308}{character}x");
+            let from_agent = WriteOptions { user_agent: format!("{name}/1.0"), ..WriteOptions::default() };
+            assert_eq!(from_agent.manager(), "u\u{308}x");
+            let named = WriteOptions { field_manager: name, ..WriteOptions::default() };
+            assert!(named.check_field_manager("CreateOptions").is_err(), "{character:?}");
+        }
+    }
 }

@@ -6,9 +6,8 @@ use std::{collections::BTreeSet, net::IpAddr, pin::Pin};
 use anyhow::{Context as _, bail};
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use ipnet::IpNet;
-use netfilter::netlink::dump;
+use netfilter::netlink::{dump, routes};
 use netlink_packet_route::{
-    AddressFamily,
     address::{AddressAttribute, AddressMessage},
     route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType},
 };
@@ -176,11 +175,7 @@ impl Routes {
     }
 
     async fn routes(&self, family: Family) -> anyhow::Result<Vec<RouteMessage>> {
-        let family = if family == Family::IPv4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
-        let routes =
-            dump(|| self.0.route().dump().match_family(family).execute()).await.context("cannot list routes")?;
-        // A kernel without IPv6 lists those that it has.
-        Ok(routes.into_iter().filter(|route| route.header.address_family == family).collect())
+        routes(&self.0, family).await.context("cannot list routes")
     }
 
     async fn addresses(&self) -> anyhow::Result<Vec<AddressMessage>> {

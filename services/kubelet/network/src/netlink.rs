@@ -5,12 +5,11 @@ use std::{io, net::IpAddr};
 use futures::TryStreamExt;
 use ipnet::IpNet;
 use kubelet_host::tasks;
-use netfilter::netlink::dump;
 use objects::ip_family::Family;
 use rtnetlink::{
     Handle, NeighbourMessageBuilder, RouteMessageBuilder, new_connection,
     packet_route::{
-        AddressFamily, RouteNetlinkMessage,
+        RouteNetlinkMessage,
         address::AddressHeaderFlags,
         link::{LinkAttribute, LinkMessage},
         neighbour::NeighbourState,
@@ -128,8 +127,7 @@ pub fn limit_ipv6_route(route: &mut RouteMessage, path_mtu: u32) {
 
 /// Lists the routes of an IP family in all tables.
 pub async fn list_routes(handle: &Handle, family: Family) -> Result<Vec<RouteMessage>, Error> {
-    let family = if family == Family::IPv4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    dump(|| handle.route().dump().match_family(family).execute()).await.map_err(netlink_error("cannot list routes"))
+    netfilter::netlink::routes(handle, family).await.map_err(netlink_error("cannot list routes"))
 }
 
 /// A permanent neighbor entry.

@@ -1,7 +1,11 @@
 //! Complete listings of links, addresses, routes and neighbors.
 
 use futures::{Stream, TryStreamExt};
-use rtnetlink::Error;
+use objects::ip_family::Family;
+use rtnetlink::{
+    Error, Handle,
+    packet_route::{AddressFamily, route::RouteMessage},
+};
 
 const ATTEMPTS_MAX: usize = 100;
 
@@ -19,6 +23,18 @@ pub async fn dump<T, S: Stream<Item = Result<T, Error>>>(request: impl Fn() -> S
         }
     }
     request().try_collect().await
+}
+
+/// Lists the routes of an IP family in all tables.
+///
+/// # Errors
+/// As for [`dump`].
+pub async fn routes(handle: &Handle, family: Family) -> Result<Vec<RouteMessage>, Error> {
+    let family = if family == Family::IPv4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    let mut routes = dump(|| handle.route().dump().match_family(family).execute()).await?;
+    // A kernel without this family lists the routes of all others.
+    routes.retain(|route| route.header.address_family == family);
+    Ok(routes)
 }
 
 #[cfg(test)]

@@ -130,7 +130,7 @@ impl Image {
         if is_direct {
             ext4::unmount(&point)?;
         }
-        if is_held(&device) {
+        if loop_device::stays_held(&device) {
             if is_direct {
                 ext4::mount(&device, &point, MsFlags::empty())?;
             }

@@ -71,6 +71,11 @@ pub fn is_held(device: &Path) -> bool {
     matches!(open(device, OFlags::EXCL | OFlags::CLOEXEC, Mode::empty()), Err(Errno::BUSY))
 }
 
+/// Like [`is_held`], but first waits for brief users. A starting container has a copy of every mount for a moment.
+pub fn stays_held(device: &Path) -> bool {
+    retry_while_busy(|| if is_held(device) { Err(io::ErrorKind::ResourceBusy.into()) } else { Ok(()) }).is_err()
+}
+
 /// The size of a block device in units of 512 bytes.
 pub fn sectors(device: &Path) -> io::Result<u64> {
     number(device, "size")

@@ -1,10 +1,12 @@
 //! Images on real loop devices.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Read},
     os::unix::fs::{FileExt, MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
+    thread,
 };
 
 use objects::volume::Layout;
@@ -107,6 +109,24 @@ fn image_survives_renames_retention_and_reset() {
     assert_eq!(reset(node.dir.path(), OnReset::Keep).unwrap().len(), 1);
     assert_eq!(rows(&node.entry), "1");
     assert!(reset(node.dir.path(), OnReset::Delete).unwrap().is_empty() && !node.root.exists());
+}
+
+#[test]
+fn detaching_waits_for_the_mount_namespace_of_a_starting_container() {
+    let Some(node) = testbed() else { return };
+    let files = prepare(&node.entry, Layout::Sized, SMALL).unwrap();
+    let mut container = Command::new("unshare");
+    container.args(["--mount", "sh", "-c", "cd \"$0\" && echo && read _"]).arg(&files);
+    let mut container = container.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    container.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+
+    let image = Image::at(&node.entry).unwrap();
+    let detaching = thread::spawn(move || image.detach());
+    while files.parent().unwrap().exists() && !detaching.is_finished() {
+        thread::yield_now();
+    }
+    container.wait().unwrap();
+    detaching.join().unwrap().unwrap();
 }
 
 #[test]

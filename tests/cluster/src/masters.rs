@@ -44,12 +44,11 @@ impl LocalCluster {
     /// Waits for the cluster that `up` starts.
     pub async fn of_process(up: Process, folder: TempDir, settings: Settings, log: PathBuf) -> Self {
         let cluster = Self { settings, up, log, folder };
-        eventually("three masters vote and the node is there", || async {
-            let is_whole = cluster.members().iter().filter(|(_, part)| part != "learns").count() == 3;
-            let client = cluster.client()?;
-            (is_whole && is_ready(&client.get::<Node>("", "n1").await.ok()?)).then_some(())
-        })
-        .await;
+        let client = eventually("the kubeconfig is written", async || cluster.client()).await;
+        let members = cluster.members();
+        assert_eq!(members.iter().filter(|(_, role)| role != "learns").count(), 3, "not all masters vote: {members:?}");
+        eventually("the node is ready", async || is_ready(&client.get::<Node>("", "n1").await.ok()?).then_some(()))
+            .await;
         cluster
     }
 

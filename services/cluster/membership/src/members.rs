@@ -171,6 +171,20 @@ pub async fn members(local: &LocalMachine, at: Option<&str>, remove: Option<&str
     Ok(text)
 }
 
+/// Waits until `count` masters vote. Returns at once if this machine's store does not respond.
+///
+/// # Errors
+/// Returns an error if the store's certificates cannot be read.
+pub async fn wait_for_voters(local: &LocalMachine, count: usize) -> Result<()> {
+    let (address, peering) = (local.peer_url(), peering(local)?);
+    while let Ok(members) = membership_requests::list(&address, &peering).await
+        && members.iter().filter(|member| member.votes).count() < count
+    {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use proto::forestay::raft::v1::Peer;

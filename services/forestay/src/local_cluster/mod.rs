@@ -12,20 +12,23 @@ use anyhow::{Context, Result};
 use forestay_config::{command_flags::UpFlags, own_keys, settings::Settings};
 use forestay_data_dir::swap;
 use forestay_machine::{calls::apiserver_ready, node_name};
-use forestay_membership::{addresses::follow::ProcessKind, join::token::MachineKind};
+use forestay_membership::{addresses::follow::ProcessKind, join::token::MachineKind, members::wait_for_voters};
 use forestay_pki::{
     certificates::{Certificates, Holder},
     kubeconfig,
 };
 use forestay_rollouts::shared_settings::{Machine, Saved};
 use process_runtime::{sd_notify, shutdown::Shutdown, tls::write_private};
-use tracing::info;
+use tokio::time::timeout;
+use tracing::{info, warn};
 
 use self::{plan::Plan, supervisor::Supervisor};
 use crate::{reset, role::ProcessContext, up};
 
 /// How long to wait for the first master to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How much longer to wait for the other masters to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the saved settings are read if inotify is unavailable.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -69,7 +72,7 @@ async fn run(settings: &Settings, plan: &Plan, supervisor: &mut Supervisor, shut
     tokio::select! {
         () = shutdown.triggered() => return Ok(()),
         ended = supervisor.watch() => return ended,
-        ready = tokio::time::timeout(READY_TIMEOUT, answering(settings, plan)) => ready.context("no master became ready")??,
+        ready = masters_ready(settings, plan) => ready?,
     }
     // The first master may have replaced revoked certificates, of which the nodes have copies.
     make_certificates(&latest(settings), plan)?;
@@ -111,10 +114,14 @@ fn latest(settings: &Settings) -> Arc<Settings> {
     Arc::new(settings)
 }
 
-/// Waits until one master is ready.
-async fn answering(settings: &Settings, plan: &Plan) -> Result<()> {
-    let settings = Settings { servers: plan.servers(), ..settings.clone() };
-    apiserver_ready(&settings.local()).await
+/// Waits until one master responds and all vote, so that the cluster survives the loss of any of them.
+async fn masters_ready(settings: &Settings, plan: &Plan) -> Result<()> {
+    let (local, count) = (Settings { servers: plan.servers(), ..settings.clone() }.local(), plan.servers().len());
+    timeout(READY_TIMEOUT, apiserver_ready(&local)).await.context("no master became ready")??;
+    timeout(JOIN_TIMEOUT, wait_for_voters(&local, count)).await.unwrap_or_else(|_| {
+        warn!("fewer than {count} masters vote, so the cluster may not survive the loss of one; run `stay status`");
+        Ok(())
+    })
 }
 
 /// Issues the certificates of all processes. They share the first master's CAs.

@@ -455,11 +455,14 @@ fn select_backends(endpoints: &[Candidate], family: Family, local_only: bool) ->
             topology::retain_preferred(&mut chosen, |candidate| candidate.hinted);
         }
         // An endpoint may be in two slices. It is local if one of them says so.
-        let mut distinct: BTreeMap<SocketAddr, bool> = BTreeMap::new();
-        for Candidate { backend, .. } in chosen {
-            *distinct.entry(backend.address).or_default() |= backend.is_local;
-        }
-        distinct.into_iter().map(|(address, is_local)| Backend { address, is_local }).collect()
+        let mut distinct: Vec<Backend> = chosen.into_iter().map(|candidate| candidate.backend).collect();
+        distinct.sort_unstable();
+        distinct.dedup_by(|next, kept| {
+            let is_duplicate = next.address == kept.address;
+            kept.is_local |= is_duplicate && next.is_local;
+            is_duplicate
+        });
+        distinct
     };
     let ready = in_condition(Condition::Ready);
     if ready.is_empty() { in_condition(Condition::Terminating) } else { ready }

@@ -1,9 +1,14 @@
 //! [`Pacer`]: large plans create and delete pods only as fast as the scheduler and the nodes handle them
 //! (docs/design/0123). It delays writes, and never changes or drops one.
 
+mod turns;
 mod window;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use api_client::{Builder, Selection};
 use objects::{
@@ -18,6 +23,7 @@ use tokio::{
 };
 
 use crate::{Action, Key};
+use turns::{Turn, Turns};
 use window::Window;
 
 /// A plan that creates and deletes at most this many pods never waits.
@@ -29,15 +35,34 @@ const TRACKED_FOR: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct Pacer {
     state: Mutex<State>,
-    /// Each plan has at most one waiter here, so plans take turns.
-    turn: FairMutex<()>,
-    released: Notify,
 }
 
 #[derive(Default)]
 struct State {
     window: Window,
     pods: HashMap<Key, TrackedPod>,
+    turns: Turns,
+    /// The plans that wait for slots. Only the first may take any.
+    waiting: BTreeMap<Turn, Arc<Notify>>,
+}
+
+impl State {
+    fn wake_first(&self) {
+        if let Some(first) = self.waiting.values().next() {
+            first.notify_one();
+        }
+    }
+}
+
+/// A plan's entry in [`State::waiting`], which is removed on drop.
+struct Waiting<'a>(&'a Pacer, Turn);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        state.waiting.remove(&self.1);
+        state.wake_first();
+    }
 }
 
 struct TrackedPod {
@@ -57,7 +82,14 @@ pub(crate) enum Milestone {
 /// The slots of one large plan.
 pub(crate) struct PacedPlan {
     pacer: Arc<Pacer>,
-    spare: FairMutex<Vec<Slot>>,
+    turn: Turn,
+    slots: FairMutex<PlanSlots>,
+}
+
+struct PlanSlots {
+    spare: Vec<Slot>,
+    /// The number of actions that have not received a slot.
+    needed: usize,
 }
 
 /// Permission to create or delete one pod. Dropping it returns it.
@@ -82,18 +114,26 @@ impl Pacer {
             Action::Create(write) => write.object.decode_as::<Pod>().is_ok_and(|pod| can_start(&pod)),
             _ => true,
         };
-        is_paced.then(|| PacedPlan { pacer: self.clone(), spare: FairMutex::default() })
+        is_paced.then(|| {
+            let needed = actions.iter().filter(|action| needs_slot(action)).count();
+            let (turn, slots) = (self.state.lock().turns.add(needed), PlanSlots { spare: Vec::new(), needed });
+            PacedPlan { pacer: self.clone(), turn, slots: FairMutex::new(slots) }
+        })
     }
 
-    async fn take_batch(self: &Arc<Self>) -> Vec<Slot> {
-        let _turn = self.turn.lock().await;
+    async fn take_batch(self: &Arc<Self>, turn: Turn) -> Vec<Slot> {
+        let (woken, _waiting) = (Arc::new(Notify::new()), Waiting(self, turn));
+        self.state.lock().waiting.insert(turn, woken.clone());
         loop {
-            let taken = self.state.lock().window.take_batch(Instant::now());
+            let taken = {
+                let State { window, turns, waiting, .. } = &mut *self.state.lock();
+                let is_first = waiting.keys().next() == Some(&turn);
+                is_first.then(|| window.take_batch(Instant::now()).inspect(|_| turns.grant(window::BATCH)))
+            };
             match taken {
-                Ok(numbers) => return numbers.map(|number| Slot { pacer: self.clone(), number }).collect(),
-                Err(deadline) => {
-                    let _ = timeout_at(deadline, self.released.notified()).await;
-                }
+                Some(Ok(numbers)) => return numbers.map(|number| Slot { pacer: self.clone(), number }).collect(),
+                Some(Err(deadline)) => drop(timeout_at(deadline, woken.notified()).await),
+                None => woken.notified().await,
             }
         }
     }
@@ -113,7 +153,7 @@ impl Pacer {
         }
         state.pods.remove(&key);
         state.window.release(slot, now);
-        self.released.notify_one();
+        state.wake_first();
     }
 }
 
@@ -123,11 +163,20 @@ impl PacedPlan {
         if !needs_slot(action) {
             return None;
         }
-        let mut spare = self.spare.lock().await;
-        if spare.is_empty() {
-            *spare = self.pacer.take_batch().await;
+        let mut slots = self.slots.lock().await;
+        if slots.spare.is_empty() {
+            slots.spare = self.pacer.take_batch(self.turn).await;
         }
-        spare.pop()
+        slots.needed = slots.needed.saturating_sub(1);
+        slots.spare.pop()
+    }
+}
+
+impl Drop for PacedPlan {
+    fn drop(&mut self) {
+        if self.slots.get_mut().needed > 0 {
+            self.pacer.state.lock().turns.abandon(self.turn);
+        }
     }
 }
 
@@ -151,8 +200,9 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.pacer.state.lock().window.cancel(self.number);
-        self.pacer.released.notify_one();
+        let mut state = self.pacer.state.lock();
+        state.window.cancel(self.number);
+        state.wake_first();
     }
 }
 

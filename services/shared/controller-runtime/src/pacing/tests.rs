@@ -64,6 +64,25 @@ async fn deleted_pod_holds_its_slot_until_it_terminates() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn waiting_plans_run_one_after_another_even_if_one_is_canceled() {
+    let (pacer, order, action) = (Arc::new(Pacer::default()), Mutex::new(Vec::new()), Action::create(&Pod::default()));
+    let run = async |name: &'static str, pods: usize| {
+        let plan = pacer.pace(&vec![action.clone(); pods]).unwrap();
+        for number in 0..pods {
+            plan.slot_for(&action).await.unwrap().hold(Key::new(name, &number.to_string()), Milestone::Started);
+            order.lock().push(name);
+        }
+    };
+    run("first", SLOTS_MIN).await;
+    let canceled = tokio::time::timeout(TIMEOUT_MIN / 2, run("canceled", BATCH * 3));
+    let all = async { tokio::join!(run("a", 512), run("b", 512), run("small", 256), canceled) };
+    // A plan that yields to the runtime leaves the free slots to the next one.
+    let _ = tokio::task::coop::unconstrained(all).await;
+    order.lock().dedup();
+    assert_eq!(*order.lock(), ["first", "small", "a", "b"]);
+}
+
 #[test]
 fn only_large_plans_of_startable_pods_are_paced() {
     let pacer = Arc::new(Pacer::default());

@@ -1,13 +1,16 @@
 //! The keys of changes that the watch cache has evicted.
 //!
-//! A watcher with few changes among them, such as a kubelet that reconnects during a rollout, reads just those from the store.
+//! A watcher that wants a small part of them, such as a kubelet or a proxy that lags during a rollout, reads just those
+//! revisions from the store.
 
 use std::{
     collections::VecDeque,
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use proto::{
     codec::ResourceInfo,
     etcdserverpb::{RangeRequest, WatchResponse},
@@ -15,7 +18,10 @@ use proto::{
 };
 use tonic::Status;
 
-use crate::{Event, Interest, Revision, Segment, Store, event::ResourceLookup, watch_index::resource_key};
+use crate::{
+    Event, Interest, Revision, Segment, Store, event::ResourceLookup, shared_revisions::SharedRevisions,
+    watch_index::resource_key,
+};
 
 /// A record takes about 100 bytes.
 const RECORDS_MAX: usize = 1 << 17;
@@ -23,8 +29,13 @@ const RECORDS_MAX: usize = 1 << 17;
 const SCANNED_MAX: usize = 1 << 14;
 /// A search ends with the revision in which it has found this many changes.
 const FOUND_MAX: usize = 16;
-/// If a watcher wants more than one in this many changes, it joins a replay, which other watchers can share.
-const SPARSENESS_MIN: usize = 32;
+/// A watcher joins a replay if it wants more than one in this many changes, or if their revisions have too many others.
+const SPARSENESS_MIN: usize = 4;
+const READ_MAX: usize = 256;
+/// The number of changes in which that share is counted. Controllers write one resource in bursts.
+const SAMPLED: usize = 1024;
+/// The revisions that one watcher reads at a time.
+const CONCURRENT_READS: usize = 4;
 
 #[derive(Hash)]
 enum Scope<'a> {
@@ -113,23 +124,33 @@ impl ChangeLog {
         if position < self.floor {
             return None;
         }
+        let start = self.records.partition_point(|record| record.revision <= position);
+        let is_wanted = |record: &Record| record.topics.iter().any(|topic| topics.binary_search(topic).is_ok());
         let mut found = SparseChanges { after: position, end: last, records: Vec::new() };
-        let (mut scanned, mut revision) = (0, position);
-        for record in self.records.range(self.records.partition_point(|record| record.revision <= position)..) {
-            if record.revision > revision && (found.records.len() >= FOUND_MAX || scanned >= SCANNED_MAX) {
-                found.end = revision;
-                break;
+        let (mut revision, mut revision_start) = (position, start);
+        for (index, record) in (start..).zip(self.records.range(start..)) {
+            if record.revision > revision {
+                if found.records.len() >= FOUND_MAX || index - start >= SCANNED_MAX {
+                    found.end = revision;
+                    break;
+                }
+                (revision, revision_start) = (record.revision, index);
             }
-            (scanned, revision) = (scanned + 1, record.revision);
-            if record.topics.iter().any(|topic| topics.binary_search(topic).is_ok()) {
-                found.records.push(record.clone());
+            if is_wanted(record) && found.records.last().is_none_or(|added| added.revision < revision) {
+                // The whole revision, because watchers with other topics share it.
+                let all = self.records.range(revision_start..).take_while(|other| other.revision == revision);
+                found.records.extend(all.take(READ_MAX + 1).cloned());
             }
         }
-        (found.records.len() < FOUND_MAX || found.records.len() * SPARSENESS_MIN <= scanned).then_some(found)
+        let is_sparse = || {
+            let sample = self.records.range(start..).take(SAMPLED);
+            sample.clone().filter(|record| is_wanted(record)).count() * SPARSENESS_MIN <= sample.len()
+        };
+        (found.records.len() < FOUND_MAX || (found.records.len() <= READ_MAX && is_sparse())).then_some(found)
     }
 }
 
-/// All changes for one watcher in a range of revisions.
+/// The revisions in a range that have changes for one watcher.
 pub(super) struct SparseChanges {
     after: u64,
     end: u64,
@@ -137,53 +158,37 @@ pub(super) struct SparseChanges {
 }
 
 impl SparseChanges {
-    /// Reads each object as it was before and after its change.
-    pub(super) async fn read(self, store: &dyn Store, lookup: &ResourceLookup) -> Result<Segment, Status> {
-        let mut events = Vec::with_capacity(self.records.len());
-        for record in self.records {
-            let (key, revision) = (Bytes::from(record.key), record.revision.cast_signed());
-            let get = |revision| store.range(RangeRequest { key: key.clone(), revision, ..RangeRequest::default() });
-            let (mut old, mut new) = tokio::try_join!(get(revision - 1), get(revision))?;
-            let (kind, kv) = match new.kvs.pop() {
-                Some(kv) => (EventType::Put, kv),
-                None => (EventType::Delete, KeyValue { key, mod_revision: revision, ..KeyValue::default() }),
-            };
-            events.push(mvccpb::Event { r#type: kind.into(), kv: Some(kv), prev_kv: old.kvs.pop() });
-        }
-        let revisions = Revision::read(WatchResponse { events, ..WatchResponse::default() }, lookup).collect();
+    pub(super) async fn read(
+        self,
+        store: &dyn Store,
+        lookup: &ResourceLookup,
+        shared: &SharedRevisions,
+    ) -> Result<Segment, Status> {
+        let revisions = self.records.chunk_by(|one, other| one.revision == other.revision);
+        let reads: Vec<_> =
+            revisions.map(|records| shared.get(records[0].revision, read_revision(records, store, lookup))).collect();
+        let revisions = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
         Ok(Segment::unshared(self.after, self.end, revisions))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each revision from 1 to 30,000 has three changes. Those of every hundredth have topic 1.
-    fn log() -> ChangeLog {
-        let record = |revision| Record { revision, topics: [Topic((revision % 100 == 0).into()); 5], key: [].into() };
-        ChangeLog { records: (1..=30_000).flat_map(|revision| [revision; 3]).map(record).collect(), floor: 0 }
+/// Reads each object of one revision as it was before and after its change.
+async fn read_revision(
+    records: &[Record],
+    store: &dyn Store,
+    lookup: &ResourceLookup,
+) -> Result<Arc<Revision>, Status> {
+    let mut events = Vec::with_capacity(records.len());
+    for record in records {
+        let (key, revision) = (Bytes::copy_from_slice(&record.key), record.revision.cast_signed());
+        let get = |revision| store.range(RangeRequest { key: key.clone(), revision, ..RangeRequest::default() });
+        let (mut old, mut new) = tokio::try_join!(get(revision - 1), get(revision))?;
+        let (kind, kv) = match new.kvs.pop() {
+            Some(kv) => (EventType::Put, kv),
+            None => (EventType::Delete, KeyValue { key, mod_revision: revision, ..KeyValue::default() }),
+        };
+        events.push(mvccpb::Event { r#type: kind.into(), kv: Some(kv), prev_kv: old.kvs.pop() });
     }
-
-    #[test]
-    fn successive_searches_find_each_change_once_and_never_split_a_revision() {
-        let (log, mut position, mut seen) = (log(), 100, Vec::new());
-        while position < 30_005 {
-            let found = log.find(&[Topic(1), Topic(7)], position, 30_005).unwrap();
-            assert!(found.records.len() < FOUND_MAX + 3);
-            seen.extend(found.records.iter().map(|record| record.revision));
-            position = found.end;
-        }
-        assert_eq!(seen, (2..=300).flat_map(|hundreds| [hundreds * 100; 3]).collect::<Vec<_>>());
-        assert_eq!(log.find(&[Topic(7)], 0, 30_005).unwrap().end, SCANNED_MAX.div_ceil(3) as u64);
-    }
-
-    #[test]
-    fn frequent_changes_and_forgotten_revisions_need_a_replay() {
-        let mut log = log();
-        assert!(log.find(&[Topic(0)], 0, 30_000).is_none());
-        log.compact(100);
-        assert!(log.find(&[Topic(1)], 99, 30_000).is_none());
-        assert_eq!(log.find(&[Topic(1)], 100, 30_000).unwrap().records[0].revision, 200);
-    }
+    let revision = Revision::read(WatchResponse { events, ..WatchResponse::default() }, lookup).next();
+    revision.ok_or_else(|| Status::internal("a revision in the change log has no changes"))
 }

@@ -17,6 +17,7 @@ use crate::{
     Event, Interest, ResourceLookup, Revision, Store,
     change_log::{ChangeLog, Topic},
     keys,
+    shared_revisions::SharedRevisions,
     testing::MemoryStore,
 };
 
@@ -127,7 +128,7 @@ async fn sparse_resume_equals_a_full_replay() {
         let store = MemoryStore::new();
         let history = random_history(&store, &lookup, &mut random).await;
         let index_after = |position: u64| history.partition_point(|revision| revision.revision <= position);
-        let mut log = ChangeLog::after(1);
+        let (mut log, shared) = (ChangeLog::after(1), SharedRevisions::default());
         for evicted in &history {
             let last = evicted.revision;
             log.push(evicted);
@@ -147,7 +148,7 @@ async fn sparse_resume_equals_a_full_replay() {
                     position = random.random_range(position + 1..=last);
                     continue;
                 };
-                let segment = changes.read(&store, &lookup).await.unwrap();
+                let segment = changes.read(&store, &lookup, &shared).await.unwrap();
                 assert!(position < segment.end && segment.end <= last);
                 let replayed = seen(&history[index_after(position)..index_after(segment.end)], &interests);
                 assert_eq!(seen(segment.revisions_after(position), &interests), replayed, "after {position}");

@@ -20,6 +20,7 @@ pub mod metrics;
 mod objects;
 mod pagination;
 mod replay;
+mod shared_revisions;
 mod skipped;
 pub mod staging;
 pub mod testing;

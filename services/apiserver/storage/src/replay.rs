@@ -16,8 +16,8 @@ use crate::Revision;
 /// A read ends with the response that reaches this size.
 const SEGMENT_BYTES: usize = 4 << 20;
 /// Size of the segments that are kept for other watchers.
-const KEPT_BYTES_MAX: usize = 32 << 20;
-const KEPT_FOR: Duration = Duration::from_secs(10);
+pub(super) const KEPT_BYTES_MAX: usize = 32 << 20;
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(10);
 /// A read that began at most this many revisions before a watcher's position is likely to include it.
 const DISTANCE_MAX: u64 = 1024;
 /// A read that has some revisions waits this long for more.

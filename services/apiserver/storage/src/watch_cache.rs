@@ -28,6 +28,7 @@ use crate::{
     event::{Event, ResourceLookup, Revision},
     is_outage, keys,
     replay::{History, Replays, Segment},
+    shared_revisions::SharedRevisions,
 };
 
 /// Revisions in the buffer: at 1,000 writes per second the last 8 seconds.
@@ -74,6 +75,7 @@ struct Ring {
     /// Reads of the history up to `floor`.
     replays: Replays,
     evicted: ChangeLog,
+    shared_revisions: SharedRevisions,
 }
 
 impl Ring {
@@ -309,9 +311,9 @@ impl WatchCache {
         let topics = Topic::of_interests(&watcher.interests);
         let (store, lookup, ring) = (self.store.clone(), self.resource_lookup.clone(), self.ring.read());
         let sparse = ring.evicted.find(&topics, position, ring.floor).map(|changes| {
-            let (store, lookup) = (store.clone(), lookup.clone());
+            let (store, lookup, shared) = (store.clone(), lookup.clone(), ring.shared_revisions.clone());
             // A watcher whose client stalls is not polled.
-            AbortOnDropHandle::new(tokio::spawn(async move { changes.read(&*store, &lookup).await }))
+            AbortOnDropHandle::new(tokio::spawn(async move { changes.read(&*store, &lookup, &shared).await }))
         });
         let open = move || history(store.clone(), lookup.clone(), position);
         let all = ring.replays.clone().segment(position, ring.floor, open);

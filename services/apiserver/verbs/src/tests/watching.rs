@@ -143,7 +143,7 @@ async fn a_watch_with_an_evicted_position_is_replayed_from_the_store() {
 #[tokio::test]
 async fn a_resumed_watch_with_few_changes_reads_only_those() {
     let cluster = cluster().await;
-    let (cache, from) = (&cluster.api().watch_cache, cluster.store.revision().unsigned_abs());
+    let from = cluster.store.revision().unsigned_abs();
     let sets = || {
         let mut pods = set::<Pod>(&cluster, "", from);
         pods.selection.fields = "spec.nodeName=n1".into();
@@ -171,16 +171,47 @@ async fn a_resumed_watch_with_few_changes_reads_only_those() {
     cluster.create(&named("default", "last", Lease::default())).await.unwrap();
     let (cached, last) = (read().await, cluster.store.revision().unsigned_abs());
     assert!(cached.len() >= 5, "{cached:?}");
-    while !matches!(cache.read_after(last - 1, 1), apiserver_storage::CacheRead::Evicted) {
-        let (name, data) = (cluster.store.revision().to_string(), [("bytes".to_owned(), vec![0; 1_000_000])].into());
-        cluster.create(&named("default", &name, Secret { data, ..Secret::default() })).await.unwrap();
-        tokio::task::yield_now().await;
-    }
+    evict_until(&cluster, last).await;
     let other_pod = apiserver_storage::keys::object(cluster.target::<Pod>("", "").resource, "default", "n2");
     let unrelated_reads = || (cluster.store.watches(), cluster.store.reads_of(&other_pod));
     let before = unrelated_reads();
     assert_eq!(read().await, cached);
     assert_eq!(unrelated_reads(), before);
+}
+
+/// Service proxies that lag during a rollout want such bursts. Replaying all writes for each would keep them behind.
+#[tokio::test]
+async fn lagging_watchers_of_one_resource_share_reads_of_its_changes() {
+    let cluster = cluster().await;
+    let from = cluster.store.revision().unsigned_abs();
+    let names: Vec<String> = (0..20).map(|number| format!("map-{number}")).collect();
+    for name in &names {
+        cluster.create(&map(name, "yes")).await.unwrap();
+    }
+    for number in 0..100 {
+        cluster.create(&named("default", &format!("lease-{number}"), Lease::default())).await.unwrap();
+    }
+    evict_until(&cluster, cluster.store.revision().unsigned_abs()).await;
+
+    let key = apiserver_storage::keys::object(cluster.target::<ConfigMap>("", "").resource, "default", "map-7");
+    let (replays, reads) = (cluster.store.watches(), cluster.store.reads_of(&key));
+    for labels in ["on=yes", "on"] {
+        let mut watch_stream = watch(&cluster, vec![set::<ConfigMap>(&cluster, labels, from)]).await;
+        for name in &names {
+            assert_eq!(changes(&next(&mut watch_stream).await), [(ChangeKind::Added, 0, name.clone())]);
+        }
+    }
+    assert_eq!(cluster.store.watches(), replays);
+    assert_eq!(cluster.store.reads_of(&key), reads + 2, "the object before and after its change");
+}
+
+/// Writes large Secrets until the watch cache has evicted the revision `last`.
+async fn evict_until(cluster: &Cluster, last: u64) {
+    while !matches!(cluster.api().watch_cache.read_after(last - 1, 1), apiserver_storage::CacheRead::Evicted) {
+        let (name, data) = (cluster.store.revision().to_string(), [("bytes".to_owned(), vec![0; 1_000_000])].into());
+        cluster.create(&named("default", &name, Secret { data, ..Secret::default() })).await.unwrap();
+        tokio::task::yield_now().await;
+    }
 }
 
 /// Creates ConfigMaps that a watch does not read, and makes the watch cache forget them. Then expects each of them once.

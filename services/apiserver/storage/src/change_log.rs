@@ -192,3 +192,36 @@ async fn read_revision(
     let revision = Revision::read(WatchResponse { events, ..WatchResponse::default() }, lookup).next();
     revision.ok_or_else(|| Status::internal("a revision in the change log has no changes"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each revision from 1 to 30,000 has three changes. Those of every hundredth have topic 1.
+    fn log() -> ChangeLog {
+        let record = |revision| Record { revision, topics: [Topic((revision % 100 == 0).into()); 5], key: [].into() };
+        ChangeLog { records: (1..=30_000).flat_map(|revision| [revision; 3]).map(record).collect(), floor: 0 }
+    }
+
+    #[test]
+    fn successive_searches_find_each_change_once_and_never_split_a_revision() {
+        let (log, mut position, mut seen) = (log(), 100, Vec::new());
+        while position < 30_005 {
+            let found = log.find(&[Topic(1), Topic(7)], position, 30_005).unwrap();
+            assert!(found.records.len() < FOUND_MAX + 3);
+            seen.extend(found.records.iter().map(|record| record.revision));
+            position = found.end;
+        }
+        assert_eq!(seen, (2..=300).flat_map(|hundreds| [hundreds * 100; 3]).collect::<Vec<_>>());
+        assert_eq!(log.find(&[Topic(7)], 0, 30_005).unwrap().end, SCANNED_MAX.div_ceil(3) as u64);
+    }
+
+    #[test]
+    fn frequent_changes_and_forgotten_revisions_need_a_replay() {
+        let mut log = log();
+        assert!(log.find(&[Topic(0)], 0, 30_000).is_none());
+        log.compact(100);
+        assert!(log.find(&[Topic(1)], 99, 30_000).is_none());
+        assert_eq!(log.find(&[Topic(1)], 100, 30_000).unwrap().records[0].revision, 200);
+    }
+}

@@ -19,6 +19,7 @@ use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier, ChallengeType, HttpClient,
     Identifier, NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
+use process_runtime::tls::generate_key;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
 use crate::{error::Error, plan::DAY, secrets};
@@ -180,7 +181,7 @@ where
 
 /// Obtains the certificate for a new key. The record lacks the issuer and the time of issue.
 pub async fn finalize(order: &mut Order, host: &str) -> Result<Record, Error> {
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let mut parameters = CertificateParams::new([host.to_owned()])?;
     parameters.distinguished_name = DistinguishedName::new();
     let request = parameters.serialize_request(&key)?;

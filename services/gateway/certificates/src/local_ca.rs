@@ -2,6 +2,7 @@
 
 use api_client::Client;
 use gateway_table::managed::{LOCAL_CA_KEY, LOCAL_CA_NAME, LOCAL_CA_NAMESPACE, LOCAL_ISSUER, Record};
+use process_runtime::tls::generate_key;
 use proto::k8s::core::v1::{ConfigMap, Secret};
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
@@ -48,7 +49,7 @@ fn parameters(
 }
 
 fn generate(now: OffsetDateTime) -> Result<Vec<(&'static str, String)>, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let mut parameters =
         parameters(Vec::new(), &format!("Forestay local CA {}", now.unix_timestamp()), now, CA_LIFETIME)?;
     // The CA stays valid if the clock was ahead when it was created.
@@ -70,7 +71,7 @@ pub fn sign(ca: &Secret, host: &str, now: OffsetDateTime) -> Result<Record, Erro
     let issuer = KeyPair::from_pem(secrets::text(ca, PRIVATE_KEY))
         .and_then(|key| Issuer::from_ca_cert_pem(ca_pem, key))
         .map_err(|_| Error::InvalidSecret(LOCAL_CA_NAME.to_owned()))?;
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let mut parameters = parameters(vec![host.to_owned()], "Forestay gateway", now, LIFETIME)?;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.is_ca = IsCa::ExplicitNoCa;

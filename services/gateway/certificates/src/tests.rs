@@ -77,6 +77,10 @@ fn is_installed(program: &str) -> bool {
     is_found
 }
 
+fn has_p256_key(record: &Record) -> bool {
+    rcgen::KeyPair::from_pem(&record.key_pem).unwrap().algorithm() == &rcgen::PKCS_ECDSA_P256_SHA256
+}
+
 async fn openssl_accepts(ca: &str, record: &Record) -> bool {
     let directory = TempDir::new().unwrap();
     fs::write(directory.path().join("ca"), ca).unwrap();
@@ -106,6 +110,7 @@ async fn local_ca_signs_and_renews_only_private_names() {
     let published = || api.get::<ConfigMap>(LOCAL_CA_NAMESPACE, LOCAL_CA_NAME).unwrap().data[LOCAL_CA_KEY].clone();
     let first = record_when(&api, "shop.test", |record| record.issuer == LOCAL_ISSUER).await;
     assert!(openssl_accepts(&published(), &first).await);
+    assert!(has_p256_key(&first));
     let public = local_ca::sign(&api.get(NAMESPACE, LOCAL_CA_NAME).unwrap(), HOST, time::OffsetDateTime::now_utc());
     assert!(!openssl_accepts(&published(), &public.unwrap()).await, "the CA is not constrained");
     record_when(&api, HOST, |record| record.error.contains("acme-accept-terms=true")).await;
@@ -248,6 +253,7 @@ async fn pebble_issues_once_and_renews() {
         let leader = Leader::start(&api, &options, address, &[HOST]);
         let first = record_when(&api, HOST, |record| record.expires > now() + DAY).await;
         assert_eq!((&first.issuer, first.attempts, first.challenge()), (&options.directory, 0, None));
+        assert!(has_p256_key(&first));
         let account = api.list::<Secret>().into_iter().find(|secret| secret.data.contains_key("credentials")).unwrap();
 
         leader.shutdown.trigger();

@@ -6,7 +6,7 @@ use files::Durability;
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use time::OffsetDateTime;
 use x509_parser::extensions::ParsedExtension;
@@ -81,7 +81,7 @@ impl Request {
     /// The system has no random numbers.
     pub fn create() -> Result<Self, Error> {
         let failed = |source| Error::Issue { subject: "a new key".to_owned(), source };
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = generate_key().map_err(failed)?;
         // Without a subject: the authority decides it.
         let request = CertificateParams::default().serialize_request(&key).map_err(failed)?;
         Ok(Self { key_pem: key.serialize_pem(), request_pem: request.pem().map_err(failed)? })
@@ -175,7 +175,7 @@ impl Ca {
     /// As [`Ca::issue`].
     pub fn issue_at(&self, subject: &Subject, lifetime: Duration, now: Timestamp) -> Result<Identity, Error> {
         let failed = |source| Error::Issue { subject: subject.common_name.clone(), source };
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = generate_key().map_err(failed)?;
         let params = leaf(subject, lifetime, now)?;
         let cert_pem = sign(&params, &distinguished_name(subject), &key, self).map_err(failed)?;
         Ok(Identity::new(cert_pem, key.serialize_pem()))
@@ -254,10 +254,18 @@ impl Ca {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.not_before = date_time(AUTHORITY_BEGINS);
         params.not_after = date_time(Timestamp::now().max(AUTHORITY_BEGINS)) + AUTHORITY_LIFETIME;
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = generate_key().map_err(failed)?;
         let certificate = params.self_signed(&key).map_err(failed)?;
         Ok(Identity::new(certificate.pem(), key.serialize_pem()))
     }
+}
+
+/// Generates the key for a certificate. rcgen's default is P-384, which makes every TLS handshake several times as expensive.
+///
+/// # Errors
+/// The system's random number generator failed.
+pub fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 /// All of a certificate but its subject.
@@ -313,8 +321,18 @@ mod tests {
     }
 
     #[test]
+    fn authorities_certificates_and_requests_get_p256_keys() {
+        let authority = Ca::generate("test").unwrap();
+        let issued =
+            Ca::create("test").unwrap().issue(&Subject::server("m1", ["m1"]), Duration::from_secs(60)).unwrap();
+        for key_pem in [authority.key_pem, issued.key_pem, Request::create().unwrap().key_pem] {
+            assert_eq!(KeyPair::from_pem(&key_pem).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
+    }
+
+    #[test]
     fn server_certificate_without_an_authority_key_id_is_outdated() {
-        let (ca, key) = (Ca::create("test").unwrap(), KeyPair::generate().unwrap());
+        let (ca, key) = (Ca::create("test").unwrap(), generate_key().unwrap());
         let (subject, lifetime) = (Subject::server("m1", ["m1"]), Duration::from_secs(60));
         let is_current = |params: &CertificateParams| {
             let certificate = sign(params, &distinguished_name(&subject), &key, &ca).unwrap();

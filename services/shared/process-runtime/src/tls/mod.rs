@@ -30,7 +30,7 @@ use rustls::{
 };
 use trust_file::{ClientVerifier, ServerVerifier, TrustFile};
 
-pub use authority::{Ca, Request, Subject, Usage, Validity, write_private};
+pub use authority::{Ca, Request, Subject, Usage, Validity, generate_key, write_private};
 pub use channel::{
     ClientTls, ConnectError, Connector, Servers, authority, channel, channel_pinned, channel_to, endpoints,
     set_user_agent,

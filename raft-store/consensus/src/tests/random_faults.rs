@@ -80,9 +80,7 @@ async fn a_storm_makes_no_read_stale_and_loses_no_write() {
         let loses_power = rng.random_range(0..2) == 0;
         println!("round {round}: member {victim} {}", if loses_power { "loses power" } else { "is parted" });
         if loses_power {
-            cluster.network.leave(victim);
-            let raft_node = cluster.raft_nodes.remove(&victim).unwrap();
-            raft_node.raft().shutdown().await.unwrap();
+            cluster.crash(victim, &data_dirs[&victim]).await;
             power_cuts.lock().push(victim);
             data_dirs[&victim].cut_power();
         } else {

@@ -18,7 +18,7 @@ use super::{
     lossy_network::{LossyNetwork, NetworkFaults},
     storage_suite::IgnoreApplied,
 };
-use engine::{DataDir, MemoryDataDir, RocksDataDir, Tuning};
+use engine::{DataDir, Fault, MemoryDataDir, RocksDataDir, Tuning};
 use state_machine::{self, EtcdError, RangeOptions};
 
 /// Timeout of a test that hangs.
@@ -61,6 +61,17 @@ impl TestCluster {
         .unwrap();
         self.network.join(&raft_node);
         self.raft_nodes.insert(id, raft_node);
+    }
+
+    /// Ends a member without syncing anything. Its threads have ended on return, so none writes after a power cut.
+    pub async fn crash(&mut self, id: u64, data_dir: &MemoryDataDir) {
+        self.network.leave(id);
+        let raft_node = self.raft_nodes.remove(&id).unwrap();
+        raft_node.raft().shutdown().await.unwrap();
+        let disks = [data_dir.log.clone(), data_dir.state_rows()];
+        disks.iter().for_each(|disk| disk.set_fault(Some(Fault::SkipSync)));
+        raft_node.shutdown().await.unwrap();
+        disks.iter().for_each(|disk| disk.set_fault(None));
     }
 
     /// The leader, if it is one of `ids`.
@@ -311,9 +322,7 @@ async fn all_members_losing_power_lose_nothing_acknowledged() {
     let mut cluster = TestCluster::launch(seed(), Timing::default(), |id| Arc::new(data_dirs[&id].clone())).await;
     cluster.write(&[1, 2, 3], "w", 100).await;
     for id in 1..=3 {
-        cluster.network.leave(id);
-        let raft_node = cluster.raft_nodes.remove(&id).unwrap();
-        raft_node.raft().shutdown().await.unwrap();
+        cluster.crash(id, &data_dirs[&id]).await;
         data_dirs[&id].cut_power();
     }
     for id in 1..=3 {

@@ -40,18 +40,6 @@ fn monitor(testbed: &Testbed, id: &str) -> Pid {
     Pid::from_raw(text.trim().parse().unwrap())
 }
 
-/// Stops the kubelet, and waits until its remaining tasks have released the runtime. Until then, the next kubelet in this process
-/// would share the runtime's memory instead of reading its files.
-async fn end_kubelet(testbed: &Testbed) {
-    let lock = folder(testbed).join("lock");
-    let is_open = || {
-        fs::read_dir("/proc/self/fd").unwrap().flatten().any(|fd| fs::read_link(fd.path()).is_ok_and(|it| it == lock))
-    };
-    assert!(is_open());
-    testbed.stop_kubelet().await;
-    eventually("the runtime is closed", async || !is_open()).await;
-}
-
 fn once(name: &str, script: &str) -> Pod {
     let mut pod = pod(name, &[("a", script)]);
     pod.spec.as_mut().unwrap().restart_policy = "Never".into();
@@ -83,7 +71,8 @@ fn lines_and_exit_codes_are_kept_while_no_kubelet_runs() {
             (container_id(&testbed.until_ready("job").await), container_id(&testbed.until_ready("web").await));
         let lines = async || log(testbed, LogsRequest { target: target("job"), ..Default::default() }).await;
         eventually("the log has a line", async || !lines().await.is_empty()).await;
-        end_kubelet(testbed).await;
+        assert!(testbed.is_builtin_open());
+        testbed.stop_kubelet().await;
         testbed.signal(&job, Signal::SIGUSR1);
         eventually("it has ended", async || folder(testbed).join("containers").join(&job).join(&job).exists()).await;
 
@@ -130,7 +119,8 @@ fn pods_start_again_after_a_power_cut() {
         }
         let before =
             [testbed.until_ready("web").await, testbed.until_ready("damaged").await].map(|pod| container_id(&pod));
-        end_kubelet(testbed).await;
+        assert!(testbed.is_builtin_open());
+        testbed.stop_kubelet().await;
         for id in &before {
             nix::sys::signal::kill(monitor(testbed, id), Signal::SIGKILL).unwrap();
             testbed.signal(id, Signal::SIGKILL);

@@ -69,7 +69,9 @@ pub async fn faults_neither_repeat_nor_skip_containers(testbed: &Testbed) {
         testbed.until_pod(name, "the pod has a final phase", is_terminal).await;
     }
 
+    drop(runtime);
     testbed.stop_kubelet().await;
+    let runtime = testbed.runtime().await;
     let rebooted = runtime.pod(&uid("rebooted")).await.unwrap();
     runtime.stop_container(&rebooted.newest("b").unwrap().id, Duration::ZERO).await.unwrap();
     runtime.stop_sandbox(&rebooted.sandboxes[0].id).await.unwrap();

@@ -17,7 +17,7 @@ use kubelet::{
     Options, PodNetwork, RuntimeChoice, UnreachableRuntime,
     eviction::EvictionOptions,
     pod::backoff::BackoffPolicy,
-    runtime::{Error, Runtime, cni::CniFolders, cri::Cri, docker::Docker},
+    runtime::{Error, Runtime, builtin::Builtin, cni::CniFolders, cri::Cri, docker::Docker},
 };
 use nix::sched::{CloneFlags, setns, unshare};
 use process_runtime::shutdown::Shutdown;
@@ -324,7 +324,20 @@ impl Testbed {
         (shutdown.clone(), tokio::spawn(proxy::run(options, self.client.clone(), shutdown)))
     }
 
+    /// Whether this process has the built-in runtime open.
+    pub fn is_builtin_open(&self) -> bool {
+        let lock = Builtin::folder(&self.options().root_dir).join("lock");
+        fs::read_dir("/proc/self/fd").unwrap().flatten().any(|fd| fs::read_link(fd.path()).is_ok_and(|it| it == lock))
+    }
+
+    /// Also waits until the kubelet's remaining tasks have closed the built-in runtime. Otherwise, the next kubelet in this process
+    /// would share the runtime's memory instead of reading its files.
     pub async fn stop_kubelet(&self) {
+        self.shut_down_kubelet().await;
+        eventually("the built-in runtime is closed", async || !self.is_builtin_open()).await;
+    }
+
+    async fn shut_down_kubelet(&self) {
         let running = self.running.lock().unwrap().take();
         if let Some((shutdown, task)) = running {
             shutdown.trigger();
@@ -340,7 +353,7 @@ impl Testbed {
     }
 
     async fn stop(self) {
-        self.stop_kubelet().await;
+        self.shut_down_kubelet().await;
         if let Err(error) = kubelet::clean_up(&self.options(), UnreachableRuntime::LeaveContainers).await {
             eprintln!("clean up: {error:#}");
         }

@@ -65,6 +65,10 @@ async fn a_node_that_renews_at_another_master_stays_ready_until_it_falls_silent_
     let serving = if leading == "m1" { "m2" } else { "m1" };
     let (at_leader, direct) =
         (cluster.client_at(&cluster.server_of(&leading)), cluster.client_at(&cluster.server_of(serving)));
+    // These clients cannot fail over if their first connection times out.
+    for client in [&at_leader, &direct] {
+        eventually("the master responds", || leader(client)).await;
+    }
     let (mut lease, node) = (register(&direct).await, direct.acting_as(USER).unwrap());
 
     let (mut ticks, mut stored_at, began) = (tokio::time::interval(GRACE / 30), Instant::now(), Instant::now());

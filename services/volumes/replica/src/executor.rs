@@ -121,6 +121,7 @@ impl<'a> Executor<'a> {
     async fn attach(&mut self, record: &Record, copy: CopyId) -> Result<(), Error> {
         let metadata = self.metadata(record).await?;
         metadata.forget_peer_state().await?;
+        metadata.restart_unfinished_resync().await?;
         self.resource = Some(Resource::up(self.volume, copy, record.index, &metadata.device, metadata.limit).await?);
         Ok(())
     }

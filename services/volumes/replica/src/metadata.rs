@@ -31,7 +31,7 @@ impl Metadata {
         if id == 0 {
             return Ok(Image::Plain);
         }
-        Ok(Image::Copy { id: CopyId(id), usable: !self.run(&["dstate"]).await?.starts_with("Inconsistent") })
+        Ok(Image::Copy { id: CopyId(id), usable: self.is_usable().await? })
     }
 
     /// Writes metadata that asks for a full resync. The image counts as plain until it is labeled.
@@ -53,6 +53,19 @@ impl Metadata {
     /// Clears the flag "peer is outdated", with which the disk would attach as `UpToDate`. On a failed disk it can be stale.
     pub async fn forget_peer_state(&self) -> Result<(), Error> {
         self.run(&["set-gi", ":::::::::0"]).await.map(drop)
+    }
+
+    /// Asks for a full resync if the last one did not finish. Its source has already forgotten the blocks that this disk
+    /// acknowledged, although they may never have left the write cache.
+    pub async fn restart_unfinished_resync(&self) -> Result<(), Error> {
+        if !self.is_usable().await? {
+            self.run(&["set-gi", "::::::::1"]).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_usable(&self) -> Result<bool, Error> {
+        Ok(!self.run(&["dstate"]).await?.starts_with("Inconsistent"))
     }
 
     async fn run(&self, arguments: &[&str]) -> Result<String, Error> {

@@ -23,6 +23,11 @@ CONNECTION = (
 )
 PSQL = ("psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--set=ON_ERROR_STOP=1")
 INSERT = "INSERT INTO ledger VALUES (gen_random_uuid()) RETURNING id;\n"
+COMPARE_COPIES = """
+    set -- $(drbdsetup show all | awk '$1 == "address" { print $2 ":" $3 }' | tr -d ';')
+    drbdsetup net-options $2 $1 --verify-alg=crc32c
+    dmesg --clear
+    drbdsetup verify $(ls /sys/block | sed -n 's/^drbd//p')"""
 COMMIT_INTERVAL = 0.2
 TIMEOUT = 420
 
@@ -93,6 +98,13 @@ class Database:
         assert acknowledged, "no commit was acknowledged"
         stored = set(self.query("SELECT id FROM ledger"))
         return [commit for commit in acknowledged if commit.key not in stored]
+
+    def differing_kib(self) -> int:
+        """Compares the copies block by block. Queries read only the primary's."""
+        primary = self.cluster.guests[self.await_pair()[0]]
+        primary.run(COMPARE_COPIES)
+        eventually(lambda: primary.run("dmesg | grep 'Online verify done'"), TIMEOUT)
+        return int(primary.run("sed -n 's/.* oos://p' /proc/drbd").out)
 
     @contextmanager
     def stopped(self) -> Iterator[None]:

@@ -14,6 +14,10 @@ FAIL_DISK = """
     dmsetup reload $1 --table "0 $3 error"; dmsetup resume --nolockfs $1
     echo "dmsetup table $1 | grep -q error || exit 0; dmsetup reload $1 --table '0 $3 linear $5:$6 0'; dmsetup resume $1"
 """
+DAMAGE_LAST_BLOCK = """
+    minor=$(dmsetup info --columns --noheadings --options minor --select 'name =~ ^forestay-loop[0-9]+$')
+    last=$(($(cat /sys/block/drbd*/size) / 8 - 1))
+    dd if=/dev/urandom of=/dev/dm-$minor bs=4K seek=$last count=1 oflag=direct conv=nocreat,fsync"""
 SCENARIOS: dict[str, Callable[["Faults"], None]] = {}
 
 
@@ -147,6 +151,8 @@ class Faults:
 
     @scenario
     def power_cut_of_the_target_of_a_resync(self) -> None:
+        """Depending on timing, the target loses blocks that no bitmap lists. The damaged block is always one of them."""
+        self.cluster.guests[self.secondary].run(DAMAGE_LAST_BLOCK)
         self.start_resync()
         self.survive(self.cluster.powered_off(self.secondary))
 
@@ -168,3 +174,4 @@ def run_scenario(database: Database, name: str) -> None:
     lost, gaps = database.lost_commits(), [round(gap, 1) for gap in faults.gaps]
     print(f"{clock} {name} (primary {faults.primary}): {len(lost)} of {len(database.commits)} commits lost; gaps in s: {gaps}")
     assert lost == []
+    assert database.differing_kib() == 0, f"the copies differ after {name}"
